@@ -12,6 +12,13 @@ func (l *Loop[M]) Set(from, to int, f Faults) error {
 	return nil
 }
 
+// SetDefaults replaces the faults of all links that have not been used yet. The function gets
+// the names of two nodes, and must return valid faults.
+func (l *Loop[M]) SetDefaults(faults func(from, to string) Faults) { l.defaults = faults }
+
+// Faults returns the faults of the link from one node to another.
+func (l *Loop[M]) Faults(from, to int) Faults { return l.link(from, to).faults }
+
 // Partition splits the network into groups of nodes. Messages between two groups are lost,
 // also those that are on their way. A node in no group reaches all others. Partition
 // replaces an earlier one.

@@ -44,7 +44,7 @@ type Event[M any] struct {
 // concurrent use.
 type Loop[M any] struct {
 	seed            uint64
-	defaults        Faults
+	defaults        func(from, to string) Faults
 	now             time.Duration
 	queue           Queue[queuedEvent[M]]
 	nodes           []*node[M]
@@ -98,7 +98,7 @@ func New[M any](seed uint64, faults Faults, nodes ...string) (*Loop[M], error) {
 	if err := faults.Validate(); err != nil {
 		return nil, err
 	}
-	l := &Loop[M]{seed: seed, defaults: faults}
+	l := &Loop[M]{seed: seed, defaults: func(_, _ string) Faults { return faults }}
 	for _, name := range nodes {
 		l.Add(name)
 	}
@@ -305,7 +305,7 @@ func (l *Loop[M]) newLink(from, to int) *link[M] {
 	k := &link[M]{from: from, to: to}
 	k.main = k.newLane(l, "", true)
 	if from != to {
-		k.faults = l.defaults
+		k.faults = l.defaults(n.name, l.nodes[to].name)
 	}
 	k.partitioned = l.inDifferentGroups(from, to)
 	n.links[to] = k

@@ -35,6 +35,7 @@
 //   - [World.Partition] and [World.Cut] lose all messages between nodes.
 //   - [Link.Set] and [Config] lose, delay, duplicate and reorder some of them, and limit the
 //     bandwidth.
+//   - [Uneven] gives each link its own delay and bandwidth, by the seed.
 //   - [World.Hold] delays messages until [World.Release].
 //   - [World.Crash] stops a node, and [World.Restart] starts it again.
 //   - [World.Pause] stops the network of a node until [World.Resume].
