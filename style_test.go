@@ -202,7 +202,7 @@ func TestPackagesHaveExamplesAndLeakChecks(t *testing.T) {
 	all := map[string]*pkg{}
 	for _, f := range sources(t, ".") {
 		dir := filepath.Dir(f.path)
-		if dir == "." {
+		if dir == "." || filepath.Base(f.path) == "deprecated.go" { // Examples show only what to use
 			continue
 		}
 		if all[dir] == nil {
