@@ -10,10 +10,10 @@ import (
 )
 
 var (
-	// ErrNotFound means that a group or a dead letter does not exist.
+	// ErrNotFound means that a topic, a group or a dead letter does not exist.
 	ErrNotFound = errors.New("pubsub: not found")
 
-	// ErrDeleted means that retention has deleted the next message of a reader.
+	// ErrDeleted means that retention or DeleteTopic has deleted the next message of a reader.
 	ErrDeleted = store.ErrDeleted
 
 	// ErrFull means that a limit of the broker is reached. The text names the limit.
@@ -66,10 +66,11 @@ type Broker interface {
 	// its key are settled, which means handled successfully or moved to the dead letters.
 	//
 	// Consume blocks until ctx ends or the broker fails, and never returns nil. When ctx
-	// ends, the contexts of the handlers end too. Consume waits for the handlers and stores
-	// their results before it returns. If a handler then returns an error that is not
-	// permanent, the message is available to other consumers at once. Log and Client do not
-	// count that delivery, even if it was the last.
+	// ends, no more handlers start, and the contexts of the running ones end after Group.Grace.
+	// Consume waits for the handlers and stores their results before it returns. If a handler
+	// returns an error that is not permanent after its context has ended in this way, the message
+	// is available to other consumers at once. Log and Client do not count that delivery, even if
+	// it was the last.
 	Consume(ctx context.Context, topic string, group Group, handle Handler) error
 
 	// DeadLetters yields the messages that a group has given up on, in the order in which
@@ -84,4 +85,54 @@ type Broker interface {
 	// DeleteGroup deletes the progress and the dead letters of a group. Its running calls of
 	// Consume return ErrNotFound. The error is ErrNotFound if the group does not exist.
 	DeleteGroup(ctx context.Context, topic, group string) error
+}
+
+// A BatchAppender appends many messages without waiting for each. [Log], [Client] and package
+// pubsub/jetstream implement it.
+type BatchAppender interface {
+	// AppendBatch appends any number of records in order, and returns their offsets when all are on
+	// disk. Messages of other callers may lie between them. If a record is invalid, none is stored.
+	//
+	// A batch is no transaction. With an error, AppendBatch returns the offsets of the first
+	// records, which are stored. The others may be stored or not. Give each record an [ID] to make
+	// the batch safe to repeat.
+	AppendBatch(ctx context.Context, topic string, records []Record) ([]Offset, error)
+}
+
+// An Admin has the methods for operating a broker. [Log], [Client] and package pubsub/jetstream
+// implement it. The error is ErrNotFound if the topic or group does not exist. Other errors are
+// as for [Broker].
+type Admin interface {
+	// ListTopics describes all topics, sorted by name.
+	ListTopics(ctx context.Context) ([]Topic, error)
+
+	// DeleteTopic deletes a topic with its messages, ids and groups. Its running calls of Consume
+	// return ErrNotFound, and those of Follow end with ErrDeleted. A new topic with the same name
+	// begins at offset 1.
+	DeleteTopic(ctx context.Context, topic string) error
+
+	// MoveGroup makes a group continue at a position. The messages before it count as settled. All
+	// others are delivered, from Delivery 1, even if they were settled before. An offset outside of
+	// the topic means its nearest end. Dead letters stay.
+	//
+	// Consumers may keep running. Their current handlers lose their leases, and the results of those
+	// handlers are ignored.
+	MoveGroup(ctx context.Context, topic, group string, to Position) error
+
+	// RedeliverAll does what DeadLetter.Redeliver does, in order, for the dead letters that a group
+	// has when the call begins. It returns how many it has redelivered, also with an error.
+	RedeliverAll(ctx context.Context, topic, group string) (int, error)
+
+	// DiscardAll is like RedeliverAll, but discards the dead letters.
+	DiscardAll(ctx context.Context, topic, group string) (int, error)
+}
+
+// A Topic describes a topic.
+type Topic struct {
+	Name   string
+	First  Offset   // the oldest stored message; equal to Next if there is none
+	Next   Offset   // the offset that the next message gets
+	Bytes  int64    // the size that counts for LogConfig.MaxBytes
+	Groups []string // sorted
+	Damage string   // why a Log could not open the topic or one of its groups; usually empty
 }

@@ -67,6 +67,10 @@ type Group struct {
 	// Logger gets a warning for each failed delivery, and when the broker becomes
 	// unreachable. The default logs nothing.
 	Logger *slog.Logger
+
+	// Grace is how long running handlers may continue after the context of Consume has ended.
+	// Their leases are renewed meanwhile. By default their contexts end at once.
+	Grace time.Duration
 }
 
 const maxConcurrent = 10_000
@@ -100,6 +104,7 @@ func (g Group) check() error {
 	check.Field(g.MaxDeliveries > 0, "MaxDeliveries", g.MaxDeliveries, "at least 1")
 	check.Field(g.Lease >= 100*time.Millisecond && g.Lease <= time.Hour, "Lease", g.Lease, "from 100ms to 1h")
 	check.Field(g.MaxRun >= 0, "MaxRun", g.MaxRun, "positive")
+	check.Field(g.Grace >= 0, "Grace", g.Grace, "at least 0")
 	check.Field(g.Window > 0 && g.Window <= 1_000_000, "Window", g.Window, "from 1 to 1,000,000")
 	_, startErr := positionOf(g.Start)
 	return errors.Join(CheckName("group", g.Name), startErr, check.Err())
@@ -181,6 +186,12 @@ type Status struct {
 	WindowFull      bool   // messages wait because Group.Window is reached
 	DeadLettersFull bool   // messages wait because LogConfig.MaxDeadLetters is reached
 	LastError       string // the error of the latest failed delivery; a restart of the broker clears it
+
+	// These fields count only the Waiting messages that the group's consumers have reached.
+
+	Delayed       int    // messages that wait for the time of their DeliverAt
+	HotKey        string // the key with the most messages that wait for an earlier one
+	HotKeyWaiting int    // how many those are
 }
 
 // Unsettled returns how many messages the group has yet to settle.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/parley-go/parley/pubsub/internal/reserved"
 )
 
 // The limits of names and messages, in bytes.
@@ -33,6 +35,30 @@ type Message struct {
 // are case-sensitive. Of several headers with the same name, the last one counts.
 type Header struct {
 	Name, Value string
+}
+
+// ID returns a header that makes an append safe to repeat. If the topic has recently stored a
+// message with this id, Append stores nothing and returns the offset of that message, also after
+// a restart of the broker. Only the ids are compared. An id has 1 to 256 bytes.
+//
+// LogConfig.DuplicateWindow says how long a Log remembers an id. Receivers see the id as the
+// header "parley.id".
+func ID(id string) Header { return Header{reserved.ID, id} }
+
+// DeliverAt returns a header that keeps a message from groups until a time. Until then the
+// message delays no other, not even those of its key. Then it takes its place behind the messages
+// of its key that the group has reached. Read and Follow yield the message at once.
+//
+// Receivers see the time as the header "parley.deliver-at", in RFC 3339.
+func DeliverAt(t time.Time) Header {
+	return Header{reserved.DeliverAt, t.UTC().Format(time.RFC3339Nano)}
+}
+
+// A Record is a message for [BatchAppender.AppendBatch]. Its fields are the arguments of Append.
+type Record struct {
+	Key     string
+	Value   []byte
+	Headers []Header
 }
 
 // A Position says where in a topic to begin. It is an [Offset] or a [Since]. A nil
@@ -89,13 +115,17 @@ func CheckName(kind, name string) error {
 }
 
 // CheckMessage returns an ErrInvalid if the arguments of Append exceed MaxKey, MaxValue or
-// MaxHeaders, or if [CheckName] rejects the topic or the name of a header. Keys and values
-// may contain any bytes. Implementations of Broker call it.
+// MaxHeaders, if [CheckName] rejects the topic or the name of a header, or if an [ID] or
+// [DeliverAt] is invalid. Keys and values may contain any bytes. Implementations of Broker
+// call it.
 func CheckMessage(topic, key string, value []byte, headers ...Header) error {
 	headerBytes := 0
 	for _, h := range headers {
 		if err := CheckName("header", h.Name); err != nil {
 			return err
+		}
+		if err := reserved.Check(h.Name, h.Value); err != nil {
+			return fmt.Errorf("%w: %w", ErrInvalid, err)
 		}
 		headerBytes += len(h.Name) + len(h.Value)
 	}
