@@ -1,0 +1,80 @@
+package lease
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// A golden collects encodings, and checks that each one decodes to its value.
+type golden struct {
+	t     *testing.T
+	lines strings.Builder
+}
+
+func (g *golden) add(name string, encoded []byte) []byte {
+	fmt.Fprintf(&g.lines, "%s %x\n", name, encoded)
+	return encoded
+}
+
+func (g *golden) command(name string, c command) {
+	var decoded command
+	require.NoError(g.t, decoded.decode(g.add("command/"+name, c.append(nil))))
+	require.Equal(g.t, c, decoded)
+}
+
+func (g *golden) query(name string, q query) {
+	var decoded query
+	require.NoError(g.t, decoded.decode(g.add("query/"+name, q.append(nil))))
+	require.Equal(g.t, q, decoded)
+}
+
+func (g *golden) snapshot(s *state) {
+	decoded, err := decodeSnapshot(g.add("snapshot", s.appendSnapshot(nil)))
+	require.NoError(g.t, err)
+	s.changes, s.changedQueues = nil, nil
+	require.Equal(g.t, s, decoded)
+}
+
+func (g *golden) requireFile(path string) {
+	want, err := os.ReadFile(path)
+	require.NoError(g.t, err)
+	require.Equal(g.t, string(want), g.lines.String())
+}
+
+func sampleState() *state {
+	s := newState()
+	s.apply(300, &command{kind: beginEpoch})
+	s.apply(301, &command{kind: openSession, node: "a"})
+	s.apply(302, &command{kind: openSession, node: "b"})
+	s.apply(303, &command{kind: changeRequests, session: 301, batch: 3, operations: []operation{{acquire, 5, "x"}}})
+	s.apply(304, &command{kind: changeRequests, session: 302, batch: 4, operations: []operation{{acquire, 6, "x"}, {acquire, 7, "y"}}})
+	return s
+}
+
+// Released nodes store and send these bytes. Another layout needs another format and file.
+func TestFormat1IsFrozen(t *testing.T) {
+	g := golden{t: t}
+	g.add("group", []byte(groupName))
+	g.command("openSession", command{kind: openSession, node: "a"})
+	g.command("changeRequests", command{kind: changeRequests, session: 300, batch: 9, operations: []operation{
+		{acquire, 5, "x"}, {tryAcquire, 6, "y"}, {release, 7, ""}, {closeSession, 8, ""},
+	}})
+	g.command("beginEpoch", command{kind: beginEpoch})
+	g.command("expireSessions", command{kind: expireSessions, epoch: 7, sessions: []uint64{8, 300}})
+	g.query("renewSession", query{kind: renewSession, session: 300})
+	g.query("awaitGrants", query{kind: awaitGrants, session: 300, token: 7})
+	g.query("awaitHolder", query{kind: awaitHolder, name: "x", token: 7})
+	g.snapshot(sampleState())
+
+	r, decodedResult := result{index: 300, grants: []grant{{}, {inQueue: true}, {true, 7}}}, result{}
+	require.NoError(t, decodedResult.decode(g.add("result", r.append(nil)), 3))
+	require.Equal(t, r, decodedResult)
+	a, decodedReply := reply{ttl: testTTL, newest: 9, grants: []requestGrant{{5, 6}}, holder: Leader{"a", 7}}, reply{}
+	require.NoError(t, decodedReply.decode(g.add("reply", a.append(nil))))
+	require.Equal(t, a, decodedReply)
+	g.requireFile("testdata/release2/formats.txt")
+}
