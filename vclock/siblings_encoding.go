@@ -20,6 +20,10 @@ const siblingsFormat = 1
 // MarshalBinary method. For other types the error is ErrUnsupported. It is
 // ErrTooLarge if the context is too large to encode.
 func (s Siblings[T]) AppendBinary(b []byte) ([]byte, error) {
+	return s.appendWith(b, binaryvalue.Append[T])
+}
+
+func (s Siblings[T]) appendWith(b []byte, appendValue func(b []byte, value T) ([]byte, error)) ([]byte, error) {
 	if err := s.clock.checkSize(); err != nil {
 		return b, err
 	}
@@ -31,7 +35,7 @@ func (s Siblings[T]) AppendBinary(b []byte) ([]byte, error) {
 		out = binary.AppendUvarint(out, uint64(node))
 		out = binary.AppendUvarint(out, v.dot.Counter)
 		var err error
-		if encoded, err = binaryvalue.Append(encoded[:0], v.value); err != nil {
+		if encoded, err = appendValue(encoded[:0], v.value); err != nil {
 			return b, err
 		}
 		out = appendString(out, encoded)
@@ -45,6 +49,16 @@ func (s Siblings[T]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil
 // UnmarshalBinary replaces s by what AppendBinary encoded. The error is ErrCorrupt,
 // ErrNewerFormat or ErrUnsupported, and s is unchanged then.
 func (s *Siblings[T]) UnmarshalBinary(data []byte) error {
+	return s.decodeWith(data, func(encoded []byte) (T, error) {
+		value, err := binaryvalue.Decode[T](encoded)
+		if err != nil && !errors.Is(err, ErrUnsupported) && !errors.Is(err, ErrNewerFormat) {
+			err = fmt.Errorf("%w: value: %w", ErrCorrupt, err)
+		}
+		return value, err
+	})
+}
+
+func (s *Siblings[T]) decodeWith(data []byte, decodeValue func(encoded []byte) (T, error)) error {
 	r := newReader(data, siblingsFormat)
 	decoded := Siblings[T]{clock: r.clock()}
 	for n := r.uvarint(uint64(len(data))); n > 0 && !r.failed; n-- {
@@ -54,12 +68,9 @@ func (s *Siblings[T]) UnmarshalBinary(data []byte) error {
 			r.failed = true
 			break
 		}
-		value, err := binaryvalue.Decode[T]([]byte(encoded))
-		if errors.Is(err, ErrUnsupported) || errors.Is(err, ErrNewerFormat) {
-			return err
-		}
+		value, err := decodeValue([]byte(encoded))
 		if err != nil {
-			return fmt.Errorf("%w: value: %w", ErrCorrupt, err)
+			return err
 		}
 		dot := Dot{decoded.clock.entries[node].node, counter}
 		decoded.values = append(decoded.values, sibling[T]{dot, value})
