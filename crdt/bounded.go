@@ -186,7 +186,7 @@ func (c *BoundedCounter) Value() uint64 {
 func (c *BoundedCounter) Merge(other *BoundedCounter) (changed bool) {
 	for _, theirs := range other.parts {
 		if i, found := findPart(c.parts, theirs.replica); found && c.parts[i].id != theirs.id {
-			c.reuse = &ReuseError{Replica: theirs.replica, Counter: c.parts[i].version(), Received: theirs.version()}
+			c.reuse = newReuseError(theirs.replica, c.parts[i].version(), theirs.version())
 			return false
 		}
 	}
@@ -254,12 +254,21 @@ func (c *BoundedCounter) MarshalBinary() ([]byte, error) { return c.AppendBinary
 // UnmarshalBinary replaces c by what AppendBinary encoded, like
 // [GCounter.UnmarshalBinary].
 func (c *BoundedCounter) UnmarshalBinary(data []byte) error {
+	err := c.decode(data, func(r *reader) uint64 { return r.uvarint(1, math.MaxUint64) })
+	if err != nil && c.decode(data, func(*reader) uint64 { return release1ID }) == nil {
+		return nil
+	}
+	return err
+}
+
+// decode replaces c, unless there is an error.
+func (c *BoundedCounter) decode(data []byte, decodeID func(r *reader) uint64) error {
 	r := newReader(data, kindBoundedCounter)
-	decoded := BoundedCounter{parts: make([]replicaRights, 0, r.count(5))}
+	decoded := BoundedCounter{parts: make([]replicaRights, 0, r.count(4))}
 	name := ""
 	for range cap(decoded.parts) {
 		name = r.nameAfter(name)
-		part := replicaRights{replica: name, id: r.uvarint(1, math.MaxUint64), taken: r.uint64()}
+		part := replicaRights{replica: name, id: decodeID(r), taken: r.uint64()}
 		part.given = make([]transfer, 0, r.count(3))
 		to := ""
 		for range cap(part.given) {

@@ -168,6 +168,7 @@ func (c *causalCRDT) since(known vclock.Clock) causalCRDT {
 
 // Prune removes the names of the replicas for which keep returns false, and returns how many
 // it removed. This replica stays, and so do replicas with changes that are still in effect.
+// See "Old replicas" in the package documentation for the names that keep gets.
 //
 // Prune a replica only if
 //
@@ -187,7 +188,7 @@ func (c *causalCRDT) Prune(keep func(replica string) bool) (pruned int) {
 	}
 	before := len(c.shared.context.replicas)
 	c.shared.context.replicas = slices.DeleteFunc(c.shared.context.replicas, func(s seenChanges) bool {
-		return !inUse[s.replica] && !keep(s.replica)
+		return !inUse[s.replica] && !askKeep(keep, s.replica)
 	})
 	return before - len(c.shared.context.replicas)
 }

@@ -224,3 +224,35 @@ func TestCombineALiveReplicaByMistake(t *testing.T) {
 	require.EqualValues(t, 7, a.Value())
 	require.EqualValues(t, 7, slow.Value())
 }
+
+// The replica pod-1 is running, and pod-2 and pod-3 are gone.
+func TestPruneAndCombineWithEveryFormOfName(t *testing.T) {
+	for form, keep := range map[string]func(string) bool{
+		"running names":          func(r string) bool { return r == "pod-1" },
+		"running IDs":            func(r string) bool { return r == "pod-1#7" },
+		"running names of a job": func(r string) bool { return r == "pod-1" || !strings.HasPrefix(r, "pod") },
+		"running IDs of a job":   func(r string) bool { return r == "pod-1#7" || !strings.HasPrefix(r, "pod") },
+		"stopped IDs":            func(r string) bool { return r != "pod-2#7" && r != "pod-3#7" },
+		"stopped prefixes":       func(r string) bool { return !strings.HasPrefix(r, "pod-2#") && !strings.HasPrefix(r, "pod-3#") },
+	} {
+		isGone := func(r string) bool { return !keep(r) }
+		add := func(c *crdt.GCounter) { c.Add(1) }
+		set, counter, nested := crdt.NewORSet[string]("z"), crdt.NewGCounter("z"), crdt.NewORMap[int, *crdt.GCounter]("z")
+		for _, replica := range []string{"pod-1#7", "pod-2#7", "pod-3#7"} {
+			set.Merge(crdt.NewORSet[string](replica).Add("x"))
+			counter.Merge(crdt.NewGCounter(replica).Add(1))
+			nested.Merge(crdt.NewORMap[int, *crdt.GCounter](replica).Update(0, add))
+		}
+		set.Clear()
+		require.Equal(t, 2, set.Prune(keep), form)
+		require.EqualValues(t, 1, set.Seen().Get("pod-1#7"), form)
+
+		require.EqualValues(t, 2, counter.Combine(isGone).Value(), form)
+		counter.Merge(crdt.NewGCounter("pod-1#7").Add(11))
+		require.EqualValues(t, 13, counter.Value(), form)
+		require.Equal(t, 1, counter.Prune(keep), form)
+
+		delta := nested.Update(0, func(c *crdt.GCounter) { c.Combine(isGone) })
+		require.Equal(t, `{"0":2}`, delta.String(), form)
+	}
+}

@@ -93,7 +93,7 @@ func (c *counts) withoutCombined(parts []count) []count {
 func (c *counts) combine(isGone func(replica string) bool) (delta counts) {
 	var sum count
 	for _, part := range c.parts {
-		if part.replica != c.replica && isGone(part.replica) {
+		if part.replica != c.replica && askIsGone(isGone, part.replica) {
 			if sum.replica != "" {
 				delta.combined = append(delta.combined, sum.replica)
 			}
@@ -109,7 +109,7 @@ func (c *counts) combine(isGone func(replica string) bool) (delta counts) {
 
 func (c *counts) prune(keep func(replica string) bool) (pruned int) {
 	before := len(c.combined)
-	c.combined = slices.DeleteFunc(c.combined, func(replica string) bool { return !keep(replica) })
+	c.combined = slices.DeleteFunc(c.combined, func(replica string) bool { return !askKeep(keep, replica) })
 	return before - len(c.combined)
 }
 
@@ -174,10 +174,12 @@ func (c *counts) unmarshalBinary(data []byte, kind byte) error {
 		}
 		decoded.parts = append(decoded.parts, part)
 	}
-	name = ""
-	for range r.count(2) {
-		name = r.nameAfter(name)
-		decoded.combined = append(decoded.combined, name)
+	if len(r.data) > 0 { // release 1 ends here
+		name = ""
+		for range r.count(2) {
+			name = r.nameAfter(name)
+			decoded.combined = append(decoded.combined, name)
+		}
 	}
 	if len(decoded.withoutCombined(decoded.parts)) < len(decoded.parts) {
 		r.fail(corrupt("a replica is combined and has a count"))

@@ -84,12 +84,24 @@
 // MergeChanges exists for sets and maps. For all other types, Merge reports whether the state has
 // changed.
 //
+// # Old replicas
+//
+// States keep an entry for every replica. Remove old ones with Prune. In counters, add up their
+// counts with Combine before. Give them a function that knows the replicas that are running:
+//
+//	cart.Prune(func(replica string) bool { return running[replica] })
+//
+// It may know them by the names that you gave, such as web-1, which keeps all IDs of that name. Or
+// it may know them with their IDs, as Seen lists them. The function is called up to three times for
+// a replica, with different forms of its name, and must accept names without a #.
+//
+// A replica is never removed unless the function says so for the name with the ID. So a function
+// that lists the names to remove must cut its argument at the #.
+//
 // # What to know
 //
 //   - A removal removes what its replica has seen, and not what others add concurrently.
 //   - RWSet, DWFlag, LWWSet and LWWMap remember removals until you call Compact.
-//   - States keep an entry for every replica. Remove old ones with Prune. In counters, add up
-//     their counts with Combine before.
 //   - A state is not safe for concurrent use, but several goroutines may read it.
 //   - There are no transactions. An update of two objects can be seen half done.
 //   - Replicas trust each other.

@@ -29,11 +29,28 @@ func (c countChange) AppendBinary(b []byte) ([]byte, error) {
 	return binary.AppendUvarint(b, c.combinedSpan), nil
 }
 
-// UnmarshalBinary is called by dotValues.
-func (c *countChange) UnmarshalBinary(data []byte) error {
+func (c *countChange) unmarshalBinary(data []byte) error {
 	r := reader{data: data}
 	*c = countChange{r.uint64(), r.uint64(), r.uint64()}
 	return r.end()
+}
+
+func (s *dotCounts) decode(r *reader, c *causalContext, isDelta bool) {
+	var encoded dotValues[[]byte]
+	encoded.decode(r, c, isDelta)
+	hasTotals := false
+	for _, v := range encoded.list {
+		var change countChange
+		if isRelease1Count(v.value) {
+			change, hasTotals = decodeRelease1Count(r, v.dot, v.value), true
+		} else if err := change.unmarshalBinary(v.value); err != nil {
+			r.fail(err)
+		}
+		s.list = append(s.list, dotValue[countChange]{v.dot, change})
+	}
+	if hasTotals {
+		s.dropCombinedChanges()
+	}
 }
 
 // add counts for this replica.
@@ -62,7 +79,7 @@ func (s *dotCounts) recordDelta(c *causalCRDT, changed *causalContext) {
 // combineReplicas adds up the changes of all replicas that are gone. It stores the sum in
 // the last of these changes and removes the others.
 func (s *dotCounts) combineReplicas(c *causalCRDT, mayBeGone func(replica string) bool) {
-	isGone := func(replica string) bool { return replica != c.shared.replica && mayBeGone(replica) }
+	isGone := func(replica string) bool { return replica != c.shared.replica && askIsGone(mayBeGone, replica) }
 	var sum countChange
 	for _, part := range s.totals() {
 		if isGone(part.replica) {

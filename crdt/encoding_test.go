@@ -151,7 +151,10 @@ func TestDecodersRejectInvalidInput(t *testing.T) {
 			require.Equal(t, string(good), string(encodeAny(t, into)), "%s must be unchanged", s.name)
 		}
 		for n := range good {
-			requireRejected(good[:n], "truncated", n)
+			isCounterOfRelease1 := good[1] <= 2 && n == len(good)-1
+			if !isCounterOfRelease1 {
+				requireRejected(good[:n], "truncated", n)
+			}
 		}
 		requireRejected(append(append([]byte{}, good...), 0), "trailing byte", len(good))
 		for i := range good {
@@ -163,7 +166,9 @@ func TestDecodersRejectInvalidInput(t *testing.T) {
 					requireRejected(data, "modified byte", i)
 					continue
 				}
-				require.Equal(t, string(data), string(encodeAny(t, other)), "%s: the encoder must write what the decoder accepted", s.name)
+				if encoded := string(encodeAny(t, other)); !isUpgradeOf(s, string(data), encoded) {
+					require.Equal(t, string(data), encoded, "%s: the encoder must write what the decoder accepted", s.name)
+				}
 			}
 		}
 	}
@@ -375,7 +380,12 @@ func fuzzDecoders(f *testing.F, kinds string) {
 			if into.UnmarshalBinary(data) != nil {
 				continue
 			}
-			require.Equal(t, string(data), string(encodeAny(t, into)), s.name)
+			encoded := encodeAny(t, into)
+			if !isUpgradeOf(s, string(data), string(encoded)) {
+				require.Equal(t, string(data), string(encoded), s.name)
+			}
+			require.NoError(t, into.UnmarshalBinary(encoded), s.name)
+			require.Equal(t, string(encoded), string(encodeAny(t, into)), s.name)
 			_, err := json.Marshal(into)
 			require.NoError(t, err)
 		}

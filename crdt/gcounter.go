@@ -63,7 +63,7 @@ func (c *GCounter) Since(known vclock.Clock) *GCounter {
 // not grow with every deployment, and returns the delta. isGone must return true only for
 // replicas that have stopped forever and whose changes have all arrived here. Changes that
 // arrive later are lost. Either call Combine on one replica only, or with the same isGone
-// on all.
+// on all. See "Old replicas" in the package documentation for the names that isGone gets.
 func (c *GCounter) Combine(isGone func(replica string) bool) *GCounter {
 	if c.parent != nil {
 		c.parent.mustBeWritable()

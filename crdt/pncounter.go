@@ -70,7 +70,7 @@ func (c *PNCounter) Since(known vclock.Clock) *PNCounter {
 // not grow with every deployment, and returns the delta. isGone must return true only for
 // replicas that have stopped forever and whose changes have all arrived here. Changes that
 // arrive later are lost. Either call Combine on one replica only, or with the same isGone
-// on all.
+// on all. See "Old replicas" in the package documentation for the names that isGone gets.
 func (c *PNCounter) Combine(isGone func(replica string) bool) *PNCounter {
 	if c.parent != nil {
 		c.parent.mustBeWritable()
