@@ -19,6 +19,11 @@
 //
 // To write another implementation, run transporttest.Run on it.
 //
+// # Errors of handlers
+//
+// The caller gets a [RemoteError] with the text of the handler's error. For an answer that
+// the caller has to recognize, such as "not found", return or wrap a [Code].
+//
 // # Metadata and interceptors
 //
 // A call can carry values beside its request, such as a trace context. The caller adds them

@@ -27,12 +27,39 @@ var (
 	ErrInvalidName = errors.New("transport: invalid name")
 )
 
+// A Code is an error that keeps its identity from a handler to its caller. Declare it as a
+// constant of 1 to MaxName bytes that both sides know:
+//
+//	const ErrNotFound = transport.Code("not found")
+//
+// If the handler returns it or wraps it, errors.Is(err, ErrNotFound) is true for the error
+// of Call. If an error wraps several codes, the caller gets the first.
+//
+// A Code is an answer of a service that works. By default, packages breaker and lb count no
+// failure, and package retry makes no further attempt.
+//
+// While one of the two nodes runs release 2 of this module, the caller gets only the text.
+type Code string
+
+// Error returns the code.
+func (c Code) Error() string { return string(c) }
+
 // A RemoteError is an error that a handler on another node returned. It has only the text
-// of that error, so errors.Is and errors.As do not find what the handler wrapped.
+// and the [Code] of that error, so errors.Is and errors.As find nothing else that the
+// handler wrapped.
 type RemoteError struct {
 	Node    string // the node that was called
 	Service string // the service that was called
 	Message string // the text of the handler's error
+	Code    Code   // the code that errors.As finds in the handler's error; "" if there is none
+}
+
+// Unwrap returns the Code, or nil if there is none.
+func (e *RemoteError) Unwrap() error {
+	if e.Code == "" {
+		return nil
+	}
+	return e.Code
 }
 
 // Error returns the message with the names of the service and the node.

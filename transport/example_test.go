@@ -146,3 +146,20 @@ func ExampleRemoteError() {
 	}
 	// Output: greet failed on b: the request has no name
 }
+
+func ExampleCode() {
+	const errNotFound = transport.Code("not found")
+	a, b := joinTwo()
+	defer a.Close()
+	defer b.Close()
+	b.Serve("users", func(_ context.Context, _ string, id []byte) ([]byte, error) {
+		return nil, fmt.Errorf("user %s: %w", id, errNotFound)
+	})
+
+	_, err := a.Call(context.Background(), "b", "users", []byte("42"))
+	fmt.Println(errors.Is(err, errNotFound))
+	fmt.Println(err)
+	// Output:
+	// true
+	// transport: users on b: user 42: not found
+}

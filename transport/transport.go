@@ -22,7 +22,8 @@ type Transport interface {
 	// Send calls.
 	//
 	// Send copies body before it returns. A node may send to itself; its handler then runs
-	// on another goroutine.
+	// on another goroutine. A protocol may call Send while it holds a lock, so an
+	// implementation or a wrapper of Send must not call methods of that protocol.
 	//
 	// Errors: ErrClosed, ErrUnreachable, ErrOverflow, ErrTooLarge, ErrInvalidName.
 	Send(to, service string, body []byte) error

@@ -64,7 +64,7 @@ func Deliver[Name string | []byte](t *Table, name Name, from string, body []byte
 // reply, exactly once. response is valid only during that call. The error is
 //
 //   - transport.ErrNoService if the service has no handler, and in no other case:
-//     if a handler returns ErrNoService, reply gets an error with the same text;
+//     if a handler returns ErrNoService, reply gets an error with the same text and code;
 //   - ErrExited if the handler called runtime.Goexit. Answer does not return then.
 //
 // Close waits until reply has returned.
@@ -82,7 +82,7 @@ func Answer[Name string | []byte](
 	defer func() { reply.Reply(response, err) }()
 	response, err = e.handler(ctx, from, request)
 	if errors.Is(err, transport.ErrNoService) {
-		err = errors.New(err.Error())
+		err = opaque(err)
 	}
 }
 

@@ -22,6 +22,7 @@ type conn struct {
 	peer    *peer
 	dialled bool // by this node
 	id      connID
+	version byte // of the protocol, the newest that both nodes support; only if not dialled
 
 	small, large *stream
 	ready        chan struct{} // closed when small is connected

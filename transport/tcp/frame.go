@@ -40,11 +40,12 @@ const (
 type status byte
 
 const (
-	statusOK status = iota
-	statusError
+	statusOK    status = iota
+	statusError        // the body is the text
 	statusNoService
 	statusTooLarge
 	statusOverflow
+	statusCodedError // the body is the length of the code 1, the code, the text; from versionWithCodes on
 )
 
 const (

@@ -32,6 +32,7 @@ type hello struct {
 	conn      connID        // of the connection that the stream belongs to
 	large     bool          // the stream is for large bodies
 	keepAlive time.Duration // the Config.KeepAlive of the sender
+	release1  bool          // the hello has tagRelease1
 }
 
 // A connID identifies a connection among all that were dialled under one node name, by this
@@ -47,10 +48,16 @@ func (id connID) compare(other connID) int {
 }
 
 const (
-	helloMagic      = "PRLY"
-	helloPrefix     = 8
-	maxHello        = 4 << 10 // bytes of fields
-	protocolVersion = 1
+	helloMagic  = "PRLY"
+	helloPrefix = 8
+	maxHello    = 4 << 10 // bytes of fields
+)
+
+// Versions of the protocol. A connection uses the newest one that both nodes support.
+const (
+	oldestVersion    = 1
+	versionWithCodes = 2
+	newestVersion    = 2
 )
 
 // Tags of the fields. Those from tagStarted on are integers of 8 bytes.
@@ -62,6 +69,9 @@ const (
 	tagConn
 	tagLarge
 	tagKeepAlive
+	// tagRelease1 is in every hello of release 1, whose frames are different although it
+	// announces version 1. No other release may send this tag.
+	tagRelease1
 )
 
 var errHello = errors.New("malformed hello")
@@ -69,7 +79,7 @@ var errHello = errors.New("malformed hello")
 func appendHello(b []byte, h *hello) []byte {
 	start := len(b)
 	b = append(b, helloMagic...)
-	b = append(b, protocolVersion, protocolVersion, 0, 0)
+	b = append(b, newestVersion, oldestVersion, 0, 0)
 	for i, text := range []string{h.name, h.target, h.refused} {
 		if text != "" {
 			b = appendField(b, tagName+byte(i), []byte(text))
@@ -155,14 +165,21 @@ func (h *hello) setField(tag byte, value []byte) error {
 		h.large = n != 0
 	case tagKeepAlive:
 		h.keepAlive = time.Duration(n)
+	case tagRelease1:
+		h.release1 = true
 	}
 	return nil
 }
 
 // check returns an error if this node cannot talk to the sender.
 func (h *hello) check() error {
-	if h.oldest > protocolVersion || h.newest < protocolVersion {
-		return fmt.Errorf("the peer supports versions %d to %d of the protocol, this node version %d", h.oldest, h.newest, protocolVersion)
+	if h.release1 {
+		return fmt.Errorf("node %q runs release 1 of Parley (e629415), which cannot talk to later releases: "+
+			"stop all nodes, upgrade them, and start them again (see docs/upgrading.md)", h.name)
+	}
+	if h.oldest > newestVersion || h.newest < oldestVersion {
+		return fmt.Errorf("the peer supports versions %d to %d of the protocol, this node %d to %d: upgrade the older node",
+			h.oldest, h.newest, oldestVersion, newestVersion)
 	}
 	if h.refused != "" {
 		return fmt.Errorf("refused by the peer: %s", h.refused)

@@ -170,6 +170,7 @@ func (p *peer) connectionForStream(h *hello) (c, replaced *conn, err error) {
 		return nil, nil, errors.New("a later connection exists")
 	}
 	c = newConn(p, false, h.conn)
+	c.version = min(h.newest, newestVersion)
 	if !p.t.addConn(c) {
 		return nil, nil, transport.ErrClosed
 	}

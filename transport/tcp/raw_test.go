@@ -41,12 +41,17 @@ func resolveTo(node *Transport) func(string) (string, error) {
 
 func connectRaw(t *testing.T, node *Transport, h hello) *rawPeer {
 	t.Helper()
+	return connectWithHello(t, node, appendHello(nil, &h))
+}
+
+func connectWithHello(t *testing.T, node *Transport, encoded []byte) *rawPeer {
+	t.Helper()
 	conn, err := net.Dial("tcp", node.Addr().String())
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	p := &rawPeer{t: t, conn: conn}
 	p.frames = frameReader{source: conn, checksums: true, maxBody: largestMaxMessage, pool: &bufferPool{}, buffer: make([]byte, 64<<10)}
-	p.write(appendHello(nil, &h))
+	p.write(encoded)
 	p.hello, err = readHello(conn)
 	require.NoError(t, err)
 	return p

@@ -17,8 +17,6 @@ const (
 	maxIdleWorkers = 16
 	// maxKeptBuffer is the largest request.buffer that is kept for later requests.
 	maxKeptBuffer = 8 << 10
-	// maxErrorText is the most bytes of a handler's error that are sent.
-	maxErrorText = 4 << 10
 	// maxTimeout bounds the timeout of a request, so that the deadline fits in a time.Time.
 	maxTimeout = uint64(100 * 365 * 24 * time.Hour)
 )
@@ -93,8 +91,8 @@ func (r *request) Reply(response []byte, err error) {
 	if errors.Is(err, transport.ErrNoService) {
 		s, response = statusNoService, nil
 	} else if err != nil {
-		text := err.Error()
-		s, response = statusError, []byte(text[:min(len(text), maxErrorText)])
+		t := r.conn.t
+		s, response = encodeError(service.RemoteError(t.name, string(r.name), err), r.conn.version, t.config.MaxMessage)
 	}
 	if len(response) > r.conn.t.config.MaxMessage {
 		s, response = statusTooLarge, nil

@@ -26,6 +26,15 @@ type Network struct {
 
 	// Timeout is the longest time for one case. Default 30 s.
 	Timeout time.Duration
+
+	// ErrorCodes says that the implementation sets RemoteError.Code. Default false: codes are
+	// not tested.
+	ErrorCodes bool
+
+	// Patience is used if Timeout is 0.
+	//
+	// Deprecated: Use Timeout.
+	Patience time.Duration
 }
 
 // A Case is one test of the suite.
@@ -68,6 +77,7 @@ func Cases() []Case {
 		{"LargeAndSmallCalls", largeAndSmallCalls},
 		{"HandlersErrorIsRemote", remoteErrors},
 		{"HandlersSentinelIsOnlyText", remoteSentinels},
+		{"HandlersCodeTravels", errorCodes},
 		{"HandlerMayExit", serveGoexit},
 		{"NoService", noService},
 
