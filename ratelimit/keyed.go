@@ -218,6 +218,15 @@ type KeyedStats struct {
 	// them did not have a full bucket. If it grows, MaxKeys is too small, or a client
 	// floods the Keyed with new keys.
 	Evicted, EvictedEarly uint64
+
+	// Own equals CustomLimits.
+	//
+	// Deprecated: Use CustomLimits.
+	Own int
+	// Early equals EvictedEarly.
+	//
+	// Deprecated: Use EvictedEarly.
+	Early uint64
 }
 
 // Stats returns the current KeyedStats.
@@ -236,5 +245,6 @@ func (k *Keyed[K]) Stats() (sum KeyedStats) {
 		sum.EvictedEarly += s.evictedEarly
 		s.mu.Unlock()
 	}
+	sum.Own, sum.Early = sum.CustomLimits, sum.EvictedEarly
 	return sum
 }

@@ -53,7 +53,8 @@ type Config struct {
 	// round trips. Default what Limit allows in a second, at least 1.
 	Burst int
 	// Name distinguishes several Limiters on the same Transport, and is the Policy in
-	// Decisions: up to 64 bytes. Default "default".
+	// Decisions: up to 64 bytes. Limiters without a Name are told apart by their Limit and
+	// Burst, provided that all of them run on every node. Default "default".
 	Name string
 	// Lease is how long a node may use tokens that it has requested in advance: 10 ms to 10
 	// min. A longer lease needs fewer requests. But if a node crashes, its tokens are lost
@@ -81,6 +82,11 @@ type Config struct {
 	// Seed and the start time determine a random ID. Owners use the ID to tell whether this
 	// node has restarted. It need not be set.
 	Seed uint64
+
+	// Forgive has no effect.
+	//
+	// Deprecated: Leave it out. Buckets begin full unless StartEmpty is set.
+	Forgive bool
 }
 
 const (
@@ -89,6 +95,8 @@ const (
 	minTimeout = time.Millisecond
 	maxKeys    = 100_000_000
 	maxName    = 64
+
+	defaultName = "default"
 )
 
 // withDefaults returns the complete configuration, or an error if a field is invalid.
@@ -98,7 +106,7 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Limit == ratelimit.Unlimited() {
 		c.Burst = math.MaxInt32
 	}
-	c.Name = cmp.Or(c.Name, "default")
+	c.Name = cmp.Or(c.Name, defaultName)
 	c.Lease = cmp.Or(c.Lease, time.Second)
 	c.Timeout = cmp.Or(c.Timeout, min(c.Lease, 100*time.Millisecond))
 	c.MaxKeys = cmp.Or(c.MaxKeys, 100_000)

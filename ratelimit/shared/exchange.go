@@ -61,9 +61,7 @@ func (l *Limiter) call(owner string, slots chan struct{}, q *request) (r respons
 		return r, errBusy
 	}
 	defer func() { <-slots }()
-	ctx, cancel := context.WithTimeout(l.ctx, l.config.Timeout)
-	defer cancel()
-	body, err := l.config.Transport.Call(ctx, owner, l.service, q.append(make([]byte, 0, len(q.key)+80)))
+	body, err := l.callOwner(owner, q.append(make([]byte, 0, len(q.key)+80)))
 	if err == nil {
 		err = r.decode(body)
 	}
@@ -177,7 +175,9 @@ func (l *Limiter) updateRing(now time.Duration) {
 	l.ownership.update(now, snapshot)
 	l.mu.Unlock()
 	if l.members.Swap(snapshot).Version() != snapshot.Version() {
-		l.peers.removeExcept(func(name string) bool { _, ok := snapshot.Node(name); return ok })
+		isMember := func(name string) bool { _, ok := snapshot.Node(name); return ok }
+		l.peers.removeExcept(isMember)
+		l.services.removeExcept(isMember)
 	}
 }
 
@@ -196,8 +196,9 @@ func (l *Limiter) returnLeases(now, minIdle time.Duration, s *shard) {
 		if owner := l.owner(requests[i].key); owner == l.self {
 			l.handleRequest(l.self, &requests[i])
 		} else {
+			service, _ := l.services.of(owner)
 			// If the message is lost, the tokens count as used when the lease expires.
-			_ = l.config.Transport.Send(owner, l.service, requests[i].append(nil))
+			_ = l.config.Transport.Send(owner, service, requests[i].append(nil))
 		}
 	}
 }

@@ -3,6 +3,7 @@ package shared
 import (
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"math"
 	"time"
 )
@@ -106,12 +107,14 @@ func (p *response) decode(data []byte) error {
 type reader struct {
 	rest   []byte
 	failed bool
+	format byte
 }
 
 func (r *reader) checkFormat() {
-	if f := r.take(1); f == nil || f[0] != wireFormat {
-		r.failed = true
+	if f := r.take(1); f != nil {
+		r.format = f[0]
 	}
+	r.failed = r.format != wireFormat
 }
 
 // take returns the next n bytes.
@@ -145,6 +148,9 @@ func (r *reader) uvarint(limit uint64) uint64 {
 
 // end returns an error if the message was malformed or has more bytes.
 func (r *reader) end() error {
+	if r.format > wireFormat {
+		return fmt.Errorf("shared: a message has format %d, but its receiver knows only format %d: upgrade that node", r.format, wireFormat)
+	}
 	if r.failed || len(r.rest) > 0 {
 		return errMalformed
 	}

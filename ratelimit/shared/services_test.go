@@ -1,0 +1,89 @@
+package shared
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/ratelimit"
+	"github.com/parley-go/parley/ring"
+	"github.com/parley-go/parley/transport"
+	"github.com/parley-go/parley/transport/mem"
+)
+
+func joinOwnerAndClient(t *testing.T) (owner, client transport.Transport) {
+	network := mem.NewNetwork()
+	join := func(name string) transport.Transport {
+		node, err := network.Join(name)
+		require.NoError(t, err)
+		t.Cleanup(func() { _ = node.Close() })
+		return node
+	}
+	return join("owner"), join("client")
+}
+
+// startHourly starts a Limiter whose keys all belong to the node "owner".
+func startHourly(t *testing.T, events int, c Config) *Limiter {
+	members, err := ring.New(ring.Config{}, ring.Node{Name: "owner"})
+	require.NoError(t, err)
+	c.Ring, c.Limit, c.Burst = members, ratelimit.Per(events, time.Hour), events
+	l, err := Start(c)
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = l.Close() })
+	return l
+}
+
+func allowedOfHundred(t *testing.T, l *Limiter) (allowed int) {
+	for range 100 {
+		d, err := l.Take(t.Context(), "alice", 1)
+		require.NoError(t, err)
+		if d.Allowed {
+			allowed++
+		}
+	}
+	return allowed
+}
+
+func TestLimitsWithoutANameHaveSeparateBuckets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		owner, client := joinOwnerAndClient(t)
+		startHourly(t, 5, Config{Transport: owner})
+		startHourly(t, 50, Config{Transport: owner})
+		strict, general := startHourly(t, 5, Config{Transport: client}), startHourly(t, 50, Config{Transport: client})
+		time.Sleep(2 * time.Second)
+		require.Equal(t, 5, allowedOfHundred(t, strict))
+		require.Equal(t, 50, allowedOfHundred(t, general))
+	})
+}
+
+func TestOwnerWithOnlyTheNamedServiceIsAsked(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		owner, client := joinOwnerAndClient(t)
+		old := startHourly(t, 5, Config{Transport: owner})
+		remove := owner.Serve(old.services.byLimit, func(context.Context, string, []byte) ([]byte, error) { return nil, nil })
+		remove()
+		time.Sleep(2 * time.Second)
+		require.Equal(t, 5, allowedOfHundred(t, startHourly(t, 5, Config{Transport: client})))
+	})
+}
+
+func TestGoldenServiceNames(t *testing.T) {
+	s := newServices(&Config{Name: defaultName, Limit: ratelimit.Per(5, time.Second), Burst: 7})
+	want, err := os.ReadFile("testdata/release3/services.txt")
+	require.NoError(t, err)
+	require.Equal(t, string(want), fmt.Sprintln(s.byName, s.byLimit))
+}
+
+func TestDeprecatedForgiveAndAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		owner, _ := joinOwnerAndClient(t)
+		l := startHourly(t, 5, Config{Transport: owner, Forgive: true})
+		require.Equal(t, 5, allowedOfHundred(t, l))
+		require.Equal(t, uint64(5), l.Stats().Alone)
+	})
+}
