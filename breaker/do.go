@@ -101,6 +101,18 @@ func (p *Permit) Done(ctx context.Context, err error) {
 	}
 }
 
+// Answered reports that a stream has delivered its first answer. A Breaker counts the call now,
+// as one without an error, so that a long stream is not slow and a probe need not end to close
+// the breaker. For other guards the call is still running. Call Done when the stream ends.
+func (p *Permit) Answered() {
+	if p.endsWithAnswer() {
+		p.Done(context.Background(), nil)
+	}
+}
+
+// endsWithAnswer reports whether the permit is in use, and ends with the call's first answer.
+func (p *Permit) endsWithAnswer() bool { return p.owner != nil && !p.owner.heldUntilBodyEnds() }
+
 // Report gives the permit back with an outcome that the caller has decided on.
 func (p *Permit) Report(o Outcome) { p.release(o, nil) }
 
