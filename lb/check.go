@@ -90,6 +90,15 @@ type CheckResult struct {
 	Consecutive int           // how many checks in a row had the same result
 	Took        time.Duration // how long the latest check took
 	At          time.Time     // when the latest check ended; zero before the first
+
+	// Well is equal to Healthy.
+	//
+	// Deprecated: Use Healthy.
+	Well bool
+	// InARow is equal to Consecutive.
+	//
+	// Deprecated: Use Consecutive.
+	InARow int
 }
 
 // A Checker checks all backends of a Balancer regularly, and reports to it which ones are healthy.
@@ -147,7 +156,9 @@ func (k *Checker) Results() iter.Seq[CheckResult] {
 	defer k.mu.Unlock()
 	results := make([]CheckResult, 0, len(k.targets))
 	for _, t := range k.targets {
-		results = append(results, t.result)
+		result := t.result
+		result.Well, result.InARow = result.Healthy, result.Consecutive
+		results = append(results, result)
 	}
 	slices.SortFunc(results, func(a, b CheckResult) int { return cmp.Compare(a.Backend, b.Backend) })
 	return slices.Values(results)

@@ -13,17 +13,20 @@ import (
 // Once every backend has been tried, all may be chosen again.
 type Tried struct {
 	mu       sync.Mutex
-	backends []*backend
+	backends *[]*backend // a pointer keeps Tried comparable
 }
 
 // add adds a backend and reports whether it was new.
 func (t *Tried) add(be *backend) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if slices.Contains(t.backends, be) {
+	if t.backends == nil {
+		t.backends = new([]*backend)
+	}
+	if slices.Contains(*t.backends, be) {
 		return false
 	}
-	t.backends = append(t.backends, be)
+	*t.backends = append(*t.backends, be)
 	return true
 }
 
@@ -34,7 +37,7 @@ func (t *Tried) contains(be *backend) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Contains(t.backends, be)
+	return t.backends != nil && slices.Contains(*t.backends, be)
 }
 
 // containsAll reports whether all the given backends were added.

@@ -55,6 +55,15 @@ type Policy struct {
 	// if the policy is shared. For reproducible tests, use rand.New(rand.NewPCG(seed,
 	// 0)).Uint64. Default: random, or the seed of a test in transport/sim.
 	Random func() uint64
+
+	// Elapsed applies if MaxElapsed is not set.
+	//
+	// Deprecated: Use MaxElapsed.
+	Elapsed time.Duration
+	// MaxAfter applies if MaxRetryAfter is not set.
+	//
+	// Deprecated: Use MaxRetryAfter.
+	MaxAfter time.Duration
 }
 
 const (
@@ -75,6 +84,10 @@ func (p *Policy) Check() error {
 		return invalid("Policy", "AttemptTimeout", p.AttemptTimeout, "at least 0")
 	case p.MaxRetryAfter < 0:
 		return invalid("Policy", "MaxRetryAfter", p.MaxRetryAfter, "at least 0")
+	case p.Elapsed < 0:
+		return invalid("Policy", "Elapsed", p.Elapsed, "at least 0")
+	case p.MaxAfter < 0:
+		return invalid("Policy", "MaxAfter", p.MaxAfter, "at least 0")
 	}
 	switch b := p.Backoff.(type) {
 	case nil:
@@ -108,7 +121,11 @@ func (p *Policy) hintOf(err error) hint {
 	return h
 }
 
-func (p *Policy) maxRetryAfter() time.Duration { return cmp.Or(p.MaxRetryAfter, defaultMaxRetryAfter) }
+func (p *Policy) maxRetryAfter() time.Duration {
+	return cmp.Or(p.MaxRetryAfter, p.MaxAfter, defaultMaxRetryAfter)
+}
+
+func (p *Policy) maxElapsed() time.Duration { return cmp.Or(p.MaxElapsed, p.Elapsed) }
 
 // nextBackoff returns the back-off before a retry. last is the one before.
 func (p *Policy) nextBackoff(retry int, last time.Duration) time.Duration {
