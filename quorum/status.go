@@ -42,6 +42,9 @@ type PeerStatus struct {
 	Reachable        bool   // the peer answered in the last round of repair
 	Equal            bool   // that round found no difference
 	Err              error  // why that round failed, or nil
+
+	// Deprecated: Use KnowsIncarnation.
+	Met bool
 }
 
 // Status returns the present state of the node. The caller may modify it.
@@ -61,7 +64,7 @@ func (n *node) Status() Status {
 				Node: p.name, Incarnation: p.incarnation, Copied: p.copiedReport != nil, Equal: p.equal, Err: p.err,
 				KnowsIncarnation: p.report != nil && p.report.yourIncarnation == s.incarnation,
 				Reachable:        p.report != nil && p.failures == 0,
-			})
+			}.withDeprecatedFields())
 		}
 	}
 	return status
@@ -85,6 +88,11 @@ type Stats struct {
 	Tombstones int // deleted keys that this node still remembers
 	Hints      int // keys with a hint on this node
 	Background int // operations that continue in the background
+
+	// Deprecated: Use ReadRepairs.
+	Repaired uint64
+	// Deprecated: Use WriteBacks.
+	WrittenBack uint64
 }
 
 type counters struct {
@@ -113,5 +121,5 @@ func (n *node) Stats() Stats {
 		Tombstones:        tombstones,
 		Hints:             n.hints.len(),
 		Background:        int(n.background.Load()),
-	}
+	}.withDeprecatedFields()
 }

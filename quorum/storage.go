@@ -21,7 +21,7 @@ type Record struct {
 }
 
 func (r Record) equal(other Record) bool {
-	return r.Version == other.Version && r.Deleted == other.Deleted && bytes.Equal(r.Value, other.Value)
+	return r.Version.Compare(other.Version) == 0 && r.Deleted == other.Deleted && bytes.Equal(r.Value, other.Value)
 }
 
 // AppendBinary appends the encoding of r to b. It fails with [ErrInvalid] if a field is

@@ -98,7 +98,7 @@ func (s *Store) Get(ctx context.Context, key string, read ...Read) (Value, error
 		return Value{}, err
 	}
 	options.Session.end(remembered, record.Version)
-	value := Value{Version: record.Version}
+	value := Value{Version: record.Version.normalized()}
 	if !record.Version.IsZero() && !record.Deleted {
 		value.Siblings = [][]byte{append([]byte{}, record.Value...)} // the Storage may still use the record
 	}

@@ -21,6 +21,12 @@ type Version struct {
 	Logical uint32 // orders versions with the same Time
 	Node    string // the node that created the version
 	Nonce   uint32 // random number, in case the clock of the node repeats a Time
+
+	// Run is the former name of Nonce, and stands for it if Nonce is 0. A Store never
+	// sets Run, so compare a Version that has it with Compare.
+	//
+	// Deprecated: Use Nonce.
+	Run uint32 `json:",omitempty"`
 }
 
 // IsZero reports whether v is the zero Version.
@@ -33,7 +39,7 @@ func (v Version) Compare(w Version) int {
 		cmp.Compare(v.Time, w.Time),
 		cmp.Compare(v.Logical, w.Logical),
 		strings.Compare(v.Node, w.Node),
-		cmp.Compare(v.Nonce, w.Nonce),
+		cmp.Compare(v.normalized().Nonce, w.normalized().Nonce),
 	)
 }
 
@@ -42,7 +48,7 @@ func (v Version) String() string {
 	if v.IsZero() {
 		return "none"
 	}
-	return fmt.Sprintf("%d-%d-%s-%x", v.Time, v.Logical, v.Node, v.Nonce)
+	return fmt.Sprintf("%d-%d-%s-%x", v.Time, v.Logical, v.Node, v.normalized().Nonce)
 }
 
 // maxTime is the highest Time. It is in the year 2116.

@@ -121,6 +121,9 @@ func (m *marks) code(c *codec) {
 }
 
 func (v *Version) code(c *codec) {
+	if normalized := v.normalized(); !c.decoding {
+		v = &normalized
+	}
 	codeInteger(c, &v.Time, maxTime)
 	codeInteger(c, &v.Logical, math.MaxUint32)
 	codeInteger(c, &v.Nonce, math.MaxUint32)

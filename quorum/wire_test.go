@@ -21,7 +21,7 @@ var update = flag.Bool("update", false, "rewrite testdata/formats.golden")
 func samples() []message {
 	epoch := Epoch{7, []ring.Node{{Name: "a", Zone: "z", Weight: 2}}}
 	m := membership{settings{3, 2, true}, 9, 128, copying, [sides]Epoch{{}, epoch}, []string{"b"}}
-	record := Record{Version{300, 2, "ab", 1}, true, []byte("v")}
+	record := Record{Version{300, 2, "ab", 1, 0}, true, []byte("v")}
 	saved, recovered := marks{writeFloor: 4, settled: 2, purged: 1}, [sides]bool{true, false}
 	return []message{
 		&header{putRecord, m.id()},
@@ -80,7 +80,7 @@ func TestNewerFormatsAreNotCorrupt(t *testing.T) {
 }
 
 func TestMessagesOfAStoreAreNotTooLong(t *testing.T) {
-	record := Record{Version{maxTime, math.MaxUint32, strings.Repeat("n", maxName), math.MaxUint32}, false, make([]byte, MaxValue)}
+	record := Record{Version{maxTime, math.MaxUint32, strings.Repeat("n", maxName), math.MaxUint32, 0}, false, make([]byte, MaxValue)}
 	require.Less(t, len(encode(&header{}, &keyRequest{kind: putRecord, key: strings.Repeat("k", MaxKey), record: record})), 64<<10)
 	require.Less(t, len(encode(&ack{incarnations: make([]uint64, maxOwners), record: record})), 64<<10)
 }

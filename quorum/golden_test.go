@@ -1,0 +1,50 @@
+package quorum
+
+import (
+	"fmt"
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// requireGolden compares text with a file. With -update, it creates a file that is missing.
+func requireGolden(t *testing.T, path, text string) {
+	t.Helper()
+	golden, err := os.ReadFile(path)
+	if *update && os.IsNotExist(err) {
+		golden, err = []byte(text), os.WriteFile(path, []byte(text), 0o644)
+	}
+	require.NoError(t, err)
+	require.Equal(t, string(golden), text)
+}
+
+func TestKindsOfRelease2AreFrozen(t *testing.T) {
+	text := fmt.Sprintln("requests", getVersion, getRecord, putRecord, repairRecord, writeSibling,
+		fetchRecords, compareRanges, getReport, adoptView, canJoin, requestVote)
+	text += fmt.Sprintln("replies", replyOK, replyOtherView, replySkew, replyTooOld, replyTooManySiblings)
+	text += fmt.Sprintln("phases", noMembers, copying, switching, stable)
+	requireGolden(t, "testdata/release2/kinds.golden", text)
+}
+
+func TestStoredValuesAreFrozen(t *testing.T) {
+	line := func(data []byte, err error) string {
+		require.NoError(t, err)
+		return fmt.Sprintf("%q\n", data)
+	}
+	version := Version{Time: 300, Logical: 2, Node: "ab", Nonce: 7}
+	requireGolden(t, "testdata/release1/version.golden", line(version.MarshalBinary()))
+	requireGolden(t, "testdata/release2/record.golden", line(Record{version, true, []byte("value")}.MarshalBinary()))
+
+	var session Session
+	session.end(session.begin("key"), version)
+	requireGolden(t, "testdata/release2/session.golden", line(session.MarshalText()))
+
+	var set siblingSet
+	_, nothingSeen := set.Get()
+	set.Put(dotName(1), nothingSeen, []byte("left"))
+	set.Put(dotName(2), nothingSeen, []byte("right"))
+	record, err := encodeSiblings(set, 300)
+	require.NoError(t, err)
+	requireGolden(t, "testdata/release2/siblings.golden", line(record.MarshalBinary()))
+}
