@@ -20,6 +20,7 @@ import (
 	"maps"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"runtime"
 	"slices"
 	"strings"
@@ -31,13 +32,14 @@ func main() {
 	count := flag.Int("count", 3, "how often each is run; the table shows medians")
 	benchtime := flag.String("benchtime", "300ms", "how long each run lasts, as for go test")
 	out := flag.String("o", "", "write to this `file` instead of the standard output")
+	onlyHeadlines := flag.Bool("headlines", false, "measure nothing, and write the top of the file of -o from its tables")
 	flag.Usage = func() {
 		fmt.Fprintln(os.Stderr, "usage: go -C bench run . [flags] [folder ...]")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
 	folders := flag.Args()
-	if len(folders) == 0 {
+	if len(folders) == 0 && !*onlyHeadlines {
 		folders = benchFolders()
 	}
 	if err := run(folders, *bench, *count, *benchtime, *out); err != nil {
@@ -80,11 +82,18 @@ func run(folders []string, bench string, count int, benchtime, out string) error
 	}
 	var page strings.Builder
 	page.WriteString(head)
+	if out != "" {
+		fmt.Fprintf(&page, "![The leads of the following table as bars](%s)\n\n%s\n", chartFile, headlineTable(sections))
+	}
+	page.WriteString(method)
 	for _, folder := range slices.Sorted(maps.Keys(sections)) {
 		page.WriteString("\n" + sectionHead + folder + "\n\n" + sections[folder])
 	}
 	if out == "" {
 		_, err := os.Stdout.WriteString(page.String())
+		return err
+	}
+	if err := os.WriteFile(filepath.Join(filepath.Dir(out), chartFile), []byte(headlineChart(sections)), 0o644); err != nil {
 		return err
 	}
 	return os.WriteFile(out, []byte(page.String()), 0o644)
@@ -118,12 +127,16 @@ func measure(folder, bench string, count int, benchtime string) ([]result, error
 
 const head = `# Benchmarks
 
-This page compares Parley with other libraries. To measure all sections again, or some of them:
+The lead says how many times better Parley is than the best other library in the same run. Below 1, the other one is better.
+
+`
+
+const method = `To measure all sections again, or some of them:
 
 	go -C bench run . -o README.md
 	go -C bench run . -o README.md ring lb
 
-The values are medians, and the best one of a row is **bold**. The last column says how many times better Parley is than the best other library; below 1, the other one is better. On another machine the values differ, but the ratios within a table are similar.
+The values are medians, and the best one of a row is **bold**. On another machine the values differ, but the ratios within a table are similar.
 `
 
 // origin says where the figures of a section come from.

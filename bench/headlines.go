@@ -1,0 +1,81 @@
+package main
+
+import (
+	"fmt"
+	"html"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// A headline names a row of a table that the top of the page repeats.
+type headline struct {
+	label, peer         string
+	section, table, row string
+}
+
+var headlines = []headline{
+	{"transport/tcp: calls of 1 KiB, 64 callers", "gRPC, net/rpc, dRPC, Connect", "transport", "Call", "size=1024, callers=64 | calls/s"},
+	{"kv on Raft: writes, 64 clients", "etcd", "kv", "Put", "clients=64 | op/s"},
+	{"raft: commands on disk, 64 callers", "etcd, hashicorp, dragonboat", "raft", "Propose", "store=disk, size=16, callers=64 | op/s"},
+	{"gossip: detect a crash among 64 nodes", "memberlist", "gossip", "OneCrashes", "nodes=64, limit=120s | s"},
+	{"ring: find the owner among 100 nodes", "five libraries", "ring", "Owner", "nodes=100 | ns/op"},
+	{"pubsub: consume over TCP", "NATS JetStream", "pubsub", "Consume", "messages=5000, via=TCP | messages/s"},
+	{"breaker: a call that succeeds", "gobreaker, failsafe-go", "breaker", "ClosedSuccess", "condition=consecutive, goroutines=1 | ns/op"},
+	{"ratelimit: Allow", "five libraries", "ratelimit", "Allowed", "goroutines=1 | ns/op"},
+	{"retry: a call that succeeds", "four libraries", "retry", "Succeeds", "goroutines=1 | ns/op"},
+	{"lb: round robin", "gRPC", "lb", "RoundRobin", "backends=10 | ns/op"},
+}
+
+// lead returns the last column of the row, or 0 if the sections do not have it.
+func (h headline) lead(sections map[string]string) float64 {
+	_, table, _ := strings.Cut(sections[h.section], "### "+h.table+"\n")
+	table, _, _ = strings.Cut(table, "###")
+	_, row, _ := strings.Cut(table, "\n| "+h.row+" |")
+	row, _, _ = strings.Cut(row, "\n")
+	row = strings.TrimSuffix(row, "× |")
+	lead, _ := strconv.ParseFloat(row[strings.LastIndex(row, " ")+1:], 64)
+	return lead
+}
+
+func measuredHeadlines(sections map[string]string) []headline {
+	return slices.DeleteFunc(slices.Clone(headlines), func(h headline) bool { return h.lead(sections) == 0 })
+}
+
+func headlineTable(sections map[string]string) string {
+	var b strings.Builder
+	b.WriteString("| | against the best of | lead |\n|---|---|---:|\n")
+	for _, h := range measuredHeadlines(sections) {
+		fmt.Fprintf(&b, "| [%s](#%s) | %s | %g× |\n", h.label, h.section, h.peer, h.lead(sections))
+	}
+	return b.String()
+}
+
+const chartFile = "headlines.svg"
+
+// headlineChart returns an SVG image with a bar for each headline. The bars begin at 1 on a
+// logarithmic axis, so that half and twice the speed have the same length.
+func headlineChart(sections map[string]string) string {
+	const width, rowHeight, labelEnd, xOfOne, perDoubling = 720, 22, 290, 420, 60
+	x := func(lead float64) float64 { return xOfOne + perDoubling*math.Log2(min(max(lead, 0.25), 16)) }
+	rows := measuredHeadlines(sections)
+	bottom := rowHeight*len(rows) + 8
+	var b strings.Builder
+	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="13">`+"\n", width, bottom+rowHeight)
+	b.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
+	for tick := 0.25; tick <= 16; tick *= 2 {
+		fmt.Fprintf(&b, `<path d="M%.0f 4V%d" stroke="#ddd"/><text x="%.0f" y="%d" text-anchor="middle" fill="#555">%g×</text>`+"\n", x(tick), bottom, x(tick), bottom+15, tick)
+	}
+	for i, h := range rows {
+		lead, y, color := h.lead(sections), rowHeight*i+15, "#2a6fb0"
+		if lead < 1 {
+			color = "#d9822b"
+		}
+		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, labelEnd, y+5, html.EscapeString(h.label))
+		fmt.Fprintf(&b, `<path d="M%d %dH%.0f" stroke="%s" stroke-width="14"/>`, xOfOne, y, x(lead), color)
+		fmt.Fprintf(&b, `<text x="%.0f" y="%d">%g×</text>`+"\n", max(x(lead), xOfOne)+6, y+5, lead)
+	}
+	b.WriteString("</svg>\n")
+	return b.String()
+}

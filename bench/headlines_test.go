@@ -1,0 +1,27 @@
+package main
+
+import (
+	"os"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestHeadlineFindsItsRow(t *testing.T) {
+	sections := map[string]string{"s": "### A\n\n| n=10 | s | 1 | 9× |\n| n=1 | s | 4 | 0.5× |\n| n=2 | s | 4 |  |\n\n### B\n\n| n=3 | s | 1 | 7× |\n"}
+	for row, want := range map[string]float64{"n=1 | s": 0.5, "n=10 | s": 9, "n=2 | s": 0, "n=3 | s": 0} {
+		require.Equal(t, want, headline{section: "s", table: "A", row: row}.lead(sections), row)
+	}
+}
+
+func TestHeadlinesAgreeWithTheTables(t *testing.T) {
+	page, err := os.ReadFile("README.md")
+	require.NoError(t, err)
+	chart, err := os.ReadFile(chartFile)
+	require.NoError(t, err)
+	sections := splitSections(string(page))
+	require.Equal(t, headlines, measuredHeadlines(sections))
+	const cure = "run: go -C bench run . -o README.md -headlines"
+	require.Contains(t, string(page), headlineTable(sections), cure)
+	require.Equal(t, headlineChart(sections), string(chart), cure)
+}
