@@ -1,0 +1,103 @@
+# The steps of .ci/run that compare the checkout with the commits in .ci/releases.
+
+releases=$(cat .ci/releases)
+
+# has_history fails in a copy without the commits of the releases, and says so.
+has_history() {
+	local release
+	for release in $releases; do
+		if ! git cat-file -e "$release^{commit}" 2>/dev/null; then
+			echo "SKIPPED: this step needs the git history with commit $release"
+			return 1
+		fi
+	done
+}
+
+# unpack RELEASE sets tree to a folder with its files. The folder is kept between runs, because the
+# build cache knows packages by their folder.
+unpack() {
+	local part
+	tree=$cache/$(git rev-parse "$1^{commit}")
+	[ ! -d "$tree" ] || return 0
+	part=$(mktemp -d "$tree.XXXXXX")
+	git archive "$1" | tar -x -C "$part"
+	mv "$part" "$tree"
+}
+
+# build_kv RELEASE builds $work/RELEASE/kv.
+build_kv() {
+	unpack "$1"
+	go -C "$tree/examples" build -o "$work/$1/kv" ./kv
+}
+
+# flags_in TREE prints the flags of the programs, as "examples/PROGRAM -FLAG".
+flags_in() {
+	(cd "$1" && grep -roE --include='*.go' --exclude='*_test.go' \
+		'\b(flag|flags|fs)\.((Bool|Duration|Float64|Int|Int64|String|Text|Uint|Uint64)?(Var|Func)?)\(([^",]+, )?"[^"]+"' examples) |
+		sed -E 's#^(examples/[^/]+)/[^:]*:.*"([^"]+)"$#\1 -\2#' | sort -u
+}
+
+# .ci/api-conflicts lists the names in which two releases contradict each other.
+step_api() {
+	has_history || return 0
+	local release m
+	go -C tools build -o "$bin/" ./apidiff
+	for release in $releases; do
+		unpack "$release"
+		comm -23 <(flags_in "$tree") <(flags_in .) | sed 's/$/: removed/' >"$work/changes"
+		for m in . $(cd "$tree" && find . -mindepth 3 -name go.mod ! -path './bench/*' | sed 's#/go.mod$##'); do
+			"$bin/apidiff" "$(go list -m)" "$tree/$m" "$top/$m" >>"$work/changes"
+		done
+		if sed "s/^/$release /" "$work/changes" | grep -vxFf .ci/api-conflicts; then
+			return 1
+		fi
+		echo "ok the API and the flags of $release"
+	done
+}
+
+# Golden files of formats are only added. Each release has passed this step, so the last one has all.
+step_golden() {
+	has_history || return 0
+	local patterns
+	mapfile -t patterns <.ci/golden-files
+	prints_nothing git diff --no-renames --diff-filter=a --name-status "$(tail -n 1 .ci/releases)" -- "${patterns[@]}"
+	echo "ok no golden file has changed"
+}
+
+# verify/storeddata is built with each release to write data, and with the checkout to read it.
+step_data() {
+	has_history || return 0
+	local release kind count
+	go -C examples build -o "$work/checkout/kv" ./kv
+	go -C verify build -o "$work/checkout/" ./storeddata
+	for release in $releases; do
+		build_kv "$release"
+		rm -rf "$tree/examples/storeddata"
+		cp -R verify/storeddata "$tree/examples"
+		go -C "$tree/examples" build -tags "at_$release" -o "$work/$release/" ./storeddata
+		"$work/$release/storeddata" list >"$work/kinds"
+		count=0
+		for kind in $(cat "$work/kinds"); do
+			opens_whole "$release" "$kind" || { echo "$kind of $release does not open whole"; return 1; }
+			count=$((count + 1))
+		done
+		echo "ok $count kinds of data of $release"
+	done
+}
+
+# opens_whole RELEASE KIND
+opens_whole() {
+	local folder
+	folder=$(mktemp -d -p "$work") &&
+		"$work/$1/storeddata" write "$2" "$folder" >"$work/written" && [ -s "$work/written" ] &&
+		"$work/checkout/storeddata" read "$2" "$folder" >"$work/read" &&
+		diff "$work/written" "$work/read"
+}
+
+step_upgrade() {
+	has_history || return 0
+	local release
+	release=$(tail -n 1 .ci/releases)
+	build_kv "$release"
+	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' . -released-kv "$work/$release/kv"
+}
