@@ -156,8 +156,10 @@ func (n *Node) applyBatch(entries []Entry) error {
 			a.addCommand(e.Index, e.Data)
 		case EntrySession:
 			err = n.applySession(e)
-		default:
+		case EntryNoop, EntryMembership, EntryDisks, EntryRecovery:
 			a.addResult(nil, nil)
+		default:
+			err = fmt.Errorf("%w: committed entry %d has kind %d; upgrade this node", ErrVersion, e.Index, e.Kind)
 		}
 		if err != nil {
 			return err
@@ -192,8 +194,7 @@ func (n *Node) applySession(e *Entry) error {
 	a := &n.applier
 	var s sessions.Command
 	if err := s.Decode(e.Data); err != nil {
-		a.addResult(nil, dropped(err)) // all nodes drop it
-		return nil
+		return fmt.Errorf("%w: committed entry %d is an unknown command of a session; upgrade this node", ErrVersion, e.Index)
 	}
 	if s.Opens {
 		a.sessions.Open(e.Index)

@@ -48,7 +48,8 @@ type Config struct {
 	Group string
 	// Transport sends the messages. Its Local is the name of the node. It must accept
 	// messages of 2 MiB, or of MaxCommand if that is more, plus 1 KiB. Close it after the
-	// Node. Host.Start uses the transport of the host if this field is nil.
+	// Node. Host.Start uses the transport of the host if this field is nil. The node holds
+	// its lock while it calls Send, so Send must not call methods of the Node.
 	Transport transport.Transport
 	// Storage saves the log. No other node may use it. Close it after the Node.
 	Storage Storage
@@ -67,6 +68,16 @@ type Config struct {
 	// of the new group are a trillion higher than those in the backup. Backup is ignored
 	// if the Storage is not empty.
 	Backup io.Reader
+
+	// CheckCommand is called by the leader before it adds a command to the log. If it
+	// returns an error, the caller gets ErrRefused. Refuse every command for which Apply
+	// would return an error, such as one from a newer client, because a committed command
+	// of that kind stops all nodes. CheckCommand is called concurrently, also with Apply,
+	// and must not change or keep the command. The default accepts all commands.
+	CheckCommand func(command []byte) error
+	// Version is a number that you increase when the state machine learns a new command or
+	// format. Node.GroupVersion tells you when all members have it. The default is 0.
+	Version uint64
 
 	// Heartbeat is the time between two heartbeats of a leader. It should be several
 	// times the round trip time. The minimum is 1 ms, the default DefaultHeartbeat.
@@ -105,6 +116,10 @@ type Config struct {
 	KeepEntries int
 	// DisableKeepEntries sets KeepEntries to 0.
 	DisableKeepEntries bool
+	// DisableKeep sets KeepEntries to 0.
+	//
+	// Deprecated: Use DisableKeepEntries.
+	DisableKeep bool
 
 	// LeaseReads makes Barrier faster on the leader: it does not contact the followers if
 	// a majority has confirmed the leader within Election minus MaxClockDrift. This
@@ -136,7 +151,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.KeepEntries = cmp.Or(c.KeepEntries, DefaultKeepEntries)
 	c.MaxClockDrift = cmp.Or(c.MaxClockDrift, c.Election/10)
 	c.Seed = cmp.Or(c.Seed, rng.Uint64())
-	if c.DisableKeepEntries {
+	if c.DisableKeepEntries || c.DisableKeep {
 		c.KeepEntries = 0
 	}
 	return c, c.validate()

@@ -23,6 +23,10 @@ var (
 	ErrOverloaded = errors.New("raft: overloaded")
 	// ErrTooLarge means that a command is larger than Config.MaxCommand.
 	ErrTooLarge = errors.New("raft: command too large")
+	// ErrRefused means that Config.CheckCommand of the leader has returned an error, or that
+	// the leader runs an older release and does not know the request. It comes with
+	// ErrDropped.
+	ErrRefused = errors.New("raft: refused")
 	// ErrClosed means that the node is closed.
 	ErrClosed = errors.New("raft: closed")
 	// ErrFailed means that the node has stopped, because its Storage or its StateMachine
@@ -50,8 +54,8 @@ var (
 	// A node that was disconnected when it was removed does not know that. Calls on such
 	// a node block until their contexts end.
 	ErrRemoved = errors.New("raft: node removed from its group")
-	// ErrVersion means that another release of this library has written a file, a backup or
-	// a message, in a format that this one does not know. The text names both versions.
+	// ErrVersion means that another release of this library has written a file, a backup, an
+	// entry or a message, in a format that this one does not know.
 	ErrVersion = codec.ErrVersion
 	// ErrNoSnapshot means that a Storage has no snapshot.
 	ErrNoSnapshot = errors.New("raft: no snapshot")

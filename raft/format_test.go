@@ -15,7 +15,7 @@ import (
 	"github.com/parley-go/parley/raft/internal/sessions"
 )
 
-var writeGolden = flag.Bool("raft.golden", false, "write testdata/formats.txt anew; a changed format needs a new version")
+var writeGolden = flag.Bool("raft.golden", false, "write missing golden files; a changed format needs a new version and a new file")
 
 var goldenCommand = sessions.Command{Session: 7, Seq: 2, Lowest: 1, Data: []byte("command")}
 
@@ -55,13 +55,17 @@ func TestFormatsAreFrozen(t *testing.T) {
 	fmt.Fprintf(&got, "new session: %x\n", (&sessions.Command{Opens: true}).Append(nil))
 	fmt.Fprintf(&got, "command of a session: %x\n", goldenCommand.Append(nil))
 	fmt.Fprintf(&got, "backup: %x\n", goldenBackup(t))
-	const path = "testdata/formats.txt"
-	if *writeGolden {
-		require.NoError(t, os.WriteFile(path, []byte(got.String()), 0o600))
+	requireGolden(t, "testdata/formats.txt", got.String())
+}
+
+func requireGolden(t *testing.T, path, got string) {
+	t.Helper()
+	if _, err := os.Stat(path); err != nil && *writeGolden {
+		require.NoError(t, os.WriteFile(path, []byte(got), 0o600))
 	}
 	want, err := os.ReadFile(path)
 	require.NoError(t, err)
-	require.Equal(t, string(want), got.String())
+	require.Equal(t, string(want), got)
 }
 
 // restoreFromBackup restores a state machine as Start does.

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"log/slog"
@@ -64,9 +65,10 @@ func (h *Host) start(config Config, ownsHost bool) (*Node, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case config.Transport != h.config.Transport:
+	case config.Transport.Local() != h.config.Transport.Local(): // == panics for some types
 		return nil, fmt.Errorf("%w: Config.Transport must be the transport of the host", ErrInvalid)
 	}
+	config.Transport = h.config.Transport
 	if err := h.reserveGroup(config.Group); err != nil {
 		return nil, err
 	}
@@ -195,7 +197,7 @@ func (h *Host) handleMessages(from string, body []byte) {
 	defer receiveBuffersPool.Put(buffers)
 	r := codec.Reader{Rest: body}
 	if version := r.Byte(); version != wireVersion {
-		h.logOtherVersion(from, version)
+		h.logIgnored(from, "messages of another version are ignored", version)
 		return
 	}
 	var node *Node // is locked
@@ -230,15 +232,18 @@ func (h *Host) handleMessages(from string, body []byte) {
 		clear(buffers.message.Entries)
 	}
 	unlock()
+	if r.Err != nil {
+		h.logIgnored(from, "messages of an unknown kind are ignored", wireVersion)
+	}
 	if cap(buffers.message.Entries) > maxKeptEntries {
 		buffers.message.Entries = nil
 	}
 	h.sendOutbox(&buffers.out)
 }
 
-// logOtherVersion logs that the messages of a node have an unknown version: once, with the
+// logIgnored logs that the messages of a node have an unknown format: once, with the
 // Logger of one group.
-func (h *Host) logOtherVersion(from string, version byte) {
+func (h *Host) logIgnored(from, text string, version byte) {
 	h.mu.Lock()
 	nodes := h.nodes()
 	_, logged := h.otherVersions[from]
@@ -252,14 +257,17 @@ func (h *Host) logOtherVersion(from string, version byte) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if !n.closed {
-		n.log(slog.LevelError, "messages of another version are ignored", slog.String("from", from), slog.Int("version", int(version)), slog.Int("own", wireVersion))
+		n.log(slog.LevelError, text, slog.String("from", from), slog.Int("version", int(version)), slog.Int("own", wireVersion))
 	}
 }
 
 // handleRequest handles a request from another node.
 func (h *Host) handleRequest(ctx context.Context, from string, body []byte) ([]byte, error) {
 	var q request
-	if err := q.decode(body); err != nil {
+	switch err := q.decode(body); {
+	case errors.Is(err, ErrVersion):
+		return appendResponse(nil, nil, refused(fmt.Errorf("%w; upgrade the nodes of the group first", err))), nil
+	case err != nil:
 		return nil, err
 	}
 	n := h.group(q.group)

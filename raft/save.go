@@ -82,6 +82,8 @@ func (n *Node) nextToSave() (batch Batch, hasBatch bool, compactTo uint64) {
 	}
 	compactTo, s.compactTo = s.compactTo, 0
 	batch, hasBatch = n.core.NextBatch()
+	//lint:ignore SA1019 a Storage may still read it
+	batch.Restart = batch.ResetTo
 	return batch, hasBatch, compactTo
 }
 

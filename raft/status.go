@@ -176,13 +176,22 @@ type Stats struct {
 	Sent           uint64 // messages to other nodes
 	SentBytes      uint64 // the size of these messages
 	SendFailures   uint64 // messages that the transport did not accept
+
+	// Deprecated: Use Requests.
+	Asked uint64
+	// Deprecated: Use IgnoredAppends.
+	Refused uint64
+	// Deprecated: Use SendFailures.
+	Lost uint64
 }
 
 // Stats returns the counters.
 func (n *Node) Stats() Stats {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.stats
+	s := n.stats
+	s.Asked, s.Refused, s.Lost = s.Requests, s.IgnoredAppends, s.SendFailures
+	return s
 }
 
 // addOne adds 1 to a counter of n.stats.

@@ -85,6 +85,9 @@ func (w *waiter) wait(ctx context.Context) (state int32) {
 func dropped(why error) error   { return fmt.Errorf("%w: %w", ErrDropped, why) }
 func uncertain(why error) error { return fmt.Errorf("%w: %w", ErrUncertain, why) }
 
+// refused wraps an error in ErrDropped and ErrRefused.
+func refused(why error) error { return fmt.Errorf("%w: %w: %w", ErrDropped, ErrRefused, why) }
+
 // termWaiters are the waiters for the entries of one term, in the order of their indexes.
 // Those before head are removed.
 type termWaiters struct {

@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -39,6 +40,9 @@ const (
 
 // kindBits is the number of bits for the kind of a message.
 const kindBits = 4
+
+// unusedBit is 0 in the kind and in the flags of a message.
+const unusedBit = 1 << 7
 
 var errMalformed = codec.ErrMalformed
 
@@ -146,7 +150,7 @@ func decodeMessage(r *codec.Reader, m *core.Message, s *slab) {
 		}
 	}
 	switch {
-	case m.Kind < core.MsgAppend || m.Kind > core.MsgOtherGroup:
+	case m.Kind < core.MsgAppend || m.Kind > core.MsgOtherGroup || (kind|flags)&unusedBit != 0:
 		r.Fail()
 	case m.Kind == core.MsgAppend:
 		m.Entries = decodeEntries(r, m.Entries, m.Index, m.Term, s)
@@ -190,6 +194,7 @@ const (
 	opSnapshot    op = 5 // index and term of a snapshot, and an offset; see Node.handlePieceRequest
 	opLeader      op = 6 // the lowest term; see Node.handleLeaderRequest
 	opQuery       op = 7 // a query for the state machine; the answer
+	opReport      op = 8 // nothing; see nodeReport
 )
 
 // A request is sent from one node of a group to another with Transport.Call.
@@ -238,14 +243,14 @@ func (q *request) decode(body []byte) error {
 	switch q.op {
 	case opPropose:
 		if q.kind = EntryKind(r.Byte()); q.kind != EntryCommand && q.kind != EntrySession {
-			r.Fail()
+			return fmt.Errorf("%w: an entry of kind %d", ErrVersion, q.kind)
 		}
 		q.term, q.incarnation, q.seq = r.Uvarint(), r.Uint64(), r.Uvarint()
 	case opSnapshot:
 		q.index, q.term, q.offset = r.Uvarint(), r.Uvarint(), r.Uvarint()
-	case opRead, opTransfer, opReconfigure, opLeader, opQuery:
+	case opRead, opTransfer, opReconfigure, opLeader, opQuery, opReport:
 	default:
-		r.Fail()
+		return cmp.Or(r.Err, fmt.Errorf("%w: a request of kind %d", ErrVersion, q.op))
 	}
 	if (q.op == opRead || q.op == opSnapshot) && len(r.Rest) > 0 {
 		r.Fail()
@@ -264,6 +269,11 @@ var wireErrors = [...]error{
 	errQuery, ErrMembershipChanged,
 }
 
+// refusedMask stands for ErrRefused in a response. It has the bits of ErrDropped, ErrTooLarge
+// and errQuery, so that a caller of protocol level 0, which rejects unknown bits, reports the
+// text and does not try again.
+const refusedMask = 1 | 2<<0 | 2<<3 | 2<<10
+
 // appendResponse appends the encoded result, or the encoded error, to b.
 func appendResponse(b, result []byte, err error) []byte {
 	b = append(b, wireVersion)
@@ -276,6 +286,9 @@ func appendResponse(b, result []byte, err error) []byte {
 			mask |= 2 << i
 		}
 	}
+	if errors.Is(err, ErrRefused) && !errors.Is(err, errQuery) {
+		mask = refusedMask
+	}
 	b = binary.AppendUvarint(b, mask)
 	return append(b, err.Error()...)
 }
@@ -287,14 +300,18 @@ func readResponse(node string, body []byte) (result []byte, err error) {
 		return nil, fmt.Errorf("%w (from %s)", err, node)
 	}
 	mask := r.Uvarint()
-	if r.Err != nil || mask>>1 >= 1<<len(wireErrors) {
+	if r.Err != nil {
 		return nil, fmt.Errorf("%w: response of %s", errMalformed, node)
 	}
 	if mask == 0 {
 		return r.Rest, nil
 	}
 	e := &remoteError{node: node, text: string(r.Rest)}
-	for i := range wireErrors {
+	if mask == refusedMask {
+		e.wrapped = []error{ErrDropped, ErrRefused}
+		return nil, e
+	}
+	for i := range wireErrors { // further bits are errors of later releases
 		if mask&(2<<i) != 0 {
 			e.wrapped = append(e.wrapped, wireErrors[i])
 		}

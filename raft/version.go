@@ -1,0 +1,67 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/parley-go/parley/raft/internal/sessions"
+)
+
+// protocolLevel says which messages, requests and entries a node knows. A release that adds
+// one increases the level. It sends the message only to nodes that have reported that level,
+// and appends the entry only when all members have.
+//
+//   - 0: everything except opReport.
+//   - 1: opReport. Unknown requests are refused, and unknown entries stop the node.
+const protocolLevel = 1
+
+// GroupVersion asks all voters and learners for their Config.Version, and returns the lowest.
+// In a rolling upgrade, begin to propose a new command when it returns the version that has
+// added this command. Do not start a node of a lower version afterwards.
+//
+// The errors are those of Barrier, and one that names the members that do not answer.
+func (n *Node) GroupVersion(ctx context.Context) (uint64, error) {
+	if err := n.Barrier(ctx); err != nil { // to read the latest membership
+		return 0, err
+	}
+	m := n.Status().Membership
+	members := slices.Concat(m.Voters, m.Outgoing, m.Learners)
+	versions, errs := make([]uint64, len(members)), make([]error, len(members))
+	var requests sync.WaitGroup
+	for i, name := range members {
+		if name == n.name {
+			versions[i] = n.config.Version
+			continue
+		}
+		requests.Go(func() {
+			report, err := n.requests.report(ctx, n.target(name))
+			if err != nil {
+				errs[i] = fmt.Errorf("raft: the version of %q is unknown: %w", name, err)
+			}
+			versions[i] = report.version
+		})
+	}
+	requests.Wait()
+	return slices.Min(versions), errors.Join(errs...)
+}
+
+// checkEntry returns an error if this node could not apply an entry.
+func (c *Config) checkEntry(kind EntryKind, data []byte) error {
+	if kind == EntrySession {
+		var s sessions.Command
+		if s.Decode(data) != nil {
+			return fmt.Errorf("%w: a command of a session; upgrade the nodes of the group first", ErrVersion)
+		}
+		if s.Opens {
+			return nil
+		}
+		data = s.Data
+	}
+	if c.CheckCommand == nil {
+		return nil
+	}
+	return c.CheckCommand(data)
+}
