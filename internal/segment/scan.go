@@ -69,6 +69,9 @@ func (s *Scanner) Next() (payload []byte, ok bool) {
 // damaged. CheckRest then returns a description of the damage in lost. torn reports whether
 // the last process that wrote the segment left an incomplete write.
 func (s *Scanner) CheckRest() (torn bool, lost string) {
+	if s.endsInsideRecord() {
+		return true, "the file was cut short: it ends inside of this record"
+	}
 	for at := s.Offset; at+RecordHeaderSize <= int64(len(s.data)); at += RecordAlign {
 		r, ok := s.headerAt(at)
 		if !ok {
@@ -80,6 +83,18 @@ func (s *Scanner) CheckRest() (torn bool, lost string) {
 		torn = torn || r.synced > s.synced || at == s.Offset && r.prevCRC == s.lastCRC
 	}
 	return torn, ""
+}
+
+// endsInsideRecord reports whether the next record is longer than the rest of the file. No
+// crash can cause that, because a file has its full size before it becomes a segment.
+func (s *Scanner) endsInsideRecord() bool {
+	rest := s.data[s.Offset:]
+	if len(rest) < RecordHeaderSize {
+		return false
+	}
+	r := DecodeRecordHeader(rest)
+	putSaltAndOffset(s.saltAndOffset[:], s.salt, s.Offset)
+	return RecordHeaderSize+r.Size > int64(len(rest)) && recordHeaderCRC(s.saltAndOffset[:], rest) == r.crc
 }
 
 // CheckNext checks that the next segment begins where the records end. If they end too

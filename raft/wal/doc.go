@@ -24,8 +24,12 @@
 //
 // # What to know
 //
-// A damaged directory is not repaired. Delete it, and start the node again: package raft
-// explains what happens if a disk is lost. Never restore a directory from a backup.
+// A damaged directory is not repaired. Move all of it away, and start the node again:
+// package raft explains what happens if a disk is lost. Never remove single files, and never
+// restore a directory from a backup.
+//
+// Open reads the directories of all earlier releases. It continues a log of release 1 in a
+// new file, which needs Config.SegmentSize of free space. Release 1 cannot read that file.
 //
 // The guarantees depend on the disk. A disk that reports a sync before the data is safe
 // can lose the latest batches. If only the very last record is damaged, Open takes it for

@@ -3,7 +3,6 @@ package wal
 import (
 	"bytes"
 	"encoding/binary"
-	"flag"
 	"hash/crc32"
 	"os"
 	"path/filepath"
@@ -15,8 +14,6 @@ import (
 	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/raft"
 )
-
-var golden = flag.Bool("wal.golden", false, "write testdata/golden anew; a change of format strands what users have on disk")
 
 const goldenDir = "testdata/golden"
 
@@ -35,9 +32,11 @@ var goldenState = raft.State{
 
 var goldenIdentity = raft.Identity{Group: "orders", Node: "node-a", Disk: 6}
 
-func writeGolden(t *testing.T) {
-	require.NoError(t, os.RemoveAll(goldenDir))
-	l, err := Open(goldenDir, small)
+// The Log writes the bytes of the golden directory, except for the random salts and the
+// checksums that depend on them.
+func TestGoldenDirectoryIsWritten(t *testing.T) {
+	dir := t.TempDir()
+	l, err := Open(dir, small)
 	require.NoError(t, err)
 	_, err = l.Identify(goldenIdentity)
 	require.NoError(t, err)
@@ -50,7 +49,37 @@ func writeGolden(t *testing.T) {
 	require.NoError(t, l.Save(raft.Batch{Hard: raft.HardState{Term: 3, Commit: 40}, ResetTo: 41, Entries: goldenState.Entries[:1]}))
 	require.NoError(t, l.Save(raft.Batch{Hard: goldenState.Hard, Entries: goldenState.Entries[1:]}))
 	require.NoError(t, l.Close())
-	require.NoError(t, os.Remove(filepath.Join(goldenDir, lockName)))
+	require.NoError(t, os.Remove(filepath.Join(dir, lockName)))
+	require.Equal(t, filesWithoutSalts(t, goldenDir), filesWithoutSalts(t, dir))
+}
+
+func filesWithoutSalts(t *testing.T, dir string) map[string][]byte {
+	files := readFiles(t, dir)
+	for name, b := range files {
+		number, ok := segment.ParseNumber(name, ".wal")
+		if !ok {
+			continue
+		}
+		header, crc, wrong := segment.DecodeHeader(b, segmentKind, number)
+		require.Empty(t, wrong)
+		files[name] = bytes.Clone(header.Info)
+		records := segment.NewScanner(b, header, crc)
+		for payload, ok := records.Next(); ok; payload, ok = records.Next() {
+			files[name] = append(files[name], payload...)
+		}
+	}
+	return files
+}
+
+func readFiles(t *testing.T, dir string) map[string][]byte {
+	list, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	files := map[string][]byte{}
+	for _, file := range list {
+		files[file.Name()], err = os.ReadFile(filepath.Join(dir, file.Name()))
+		require.NoError(t, err)
+	}
+	return files
 }
 
 func goldenContent() []byte {
@@ -61,11 +90,8 @@ func goldenContent() []byte {
 	return b
 }
 
-// All later versions must read what the first version has written.
+// All later versions must read what release 2 has written.
 func TestGoldenDirectoryIsRead(t *testing.T) {
-	if *golden {
-		writeGolden(t)
-	}
 	dir := t.TempDir()
 	require.NoError(t, os.CopyFS(dir, os.DirFS(goldenDir)))
 	l, err := Open(dir, small)

@@ -53,6 +53,9 @@ func open(fs disk.FS, dir string, config Config) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
+	if dir == "" {
+		return nil, fmt.Errorf("%w: the name of the directory is empty", ErrInvalid)
+	}
 	if err := fs.MakeDir(dir); err != nil {
 		return nil, err
 	}
@@ -96,6 +99,9 @@ func (l *Log) finishOpen(r *recovery) error {
 	}
 	if err := l.writer.Resume(l.lastSegment().number, l.lastSegment().size, r.tail); err != nil {
 		return err
+	}
+	if r.version != recordVersion { // a segment has records of one version
+		return l.beginSegment(0)
 	}
 	// This record separates the recovered records from stale bytes after them: see
 	// segment.RecordHeader.

@@ -64,15 +64,20 @@ func appendBatch(b []byte, batch *raft.Batch, next uint64) ([]byte, error) {
 	return b, nil
 }
 
-// readHardState decodes what appendHardState has encoded.
-func readHardState(r *codec.Reader) raft.HardState {
-	return raft.HardState{Term: r.Uvarint(), Commit: r.Uvarint(), VoteDisk: r.Uvarint(), Vote: string(r.Bytes(MaxName))}
+// readHardState decodes a hard state in the given version of the format.
+func readHardState(r *codec.Reader, version byte) raft.HardState {
+	h := raft.HardState{Term: r.Uvarint(), Commit: r.Uvarint()}
+	if version != version1 {
+		h.VoteDisk = r.Uvarint()
+	}
+	h.Vote = string(r.Bytes(MaxName))
+	return h
 }
 
 // decodeBatch decodes the payload for a batch. The data of the entries refers to it.
-func decodeBatch(payload []byte) (b raft.Batch, ok bool) {
+func decodeBatch(payload []byte, version byte) (b raft.Batch, ok bool) {
 	r := codec.Reader{Rest: payload}
-	b.Hard = readHardState(&r)
+	b.Hard = readHardState(&r, version)
 	b.ResetTo = r.Uvarint()
 	count := r.Uvarint()
 	if count > uint64(len(r.Rest))/minEntrySize {

@@ -13,6 +13,7 @@ import (
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/internal/codec"
 )
 
 // A recovery is what Open and Verify find in a directory. It only reads.
@@ -32,6 +33,7 @@ type recovery struct {
 	entries   []raft.Entry
 	nextIndex uint64 // the next entry has this index or a lower one
 	tail      *segment.Scanner
+	version   byte // of the segment that was read last
 }
 
 // recoverDir reads a directory. With checkAll, it checks all snapshots, otherwise only
@@ -48,6 +50,9 @@ func recoverDir(fs disk.FS, dir string, checkAll bool) (*recovery, error) {
 		return nil, err
 	}
 	if err := r.checkNoGapAfterSnapshot(); err != nil {
+		return nil, err
+	}
+	if err := r.checkSegmentsBeforeGap(); err != nil {
 		return nil, err
 	}
 	if err := r.readIdentity(); err != nil {
@@ -89,6 +94,10 @@ func (r *recovery) listFiles() error {
 	if len(r.segments) == 0 && len(r.snapshots) > 0 {
 		return r.corrupt(segment.Name(1), 0, "there are snapshots, but no log")
 	}
+	if len(r.segments) == 0 && r.identified {
+		// With a new log under the old identity, the node could vote twice in one term.
+		return r.corrupt(segment.Name(1), 0, "there is a file "+identityName+", but no log")
+	}
 	return nil
 }
 
@@ -108,6 +117,32 @@ func (r *recovery) checkNoGapAfterSnapshot() error {
 		name, missing = segment.Name(number-1), "the file is missing, or a snapshot"
 	}
 	return r.corrupt(name, 0, fmt.Sprintf("%s: the log begins with entry %d, but the newest snapshot ends with entry %d", missing, first, newest))
+}
+
+// checkSegmentsBeforeGap makes sure that Open removes only segments that Compact could have
+// removed: those whose entries a snapshot covers. Any other gap means that a file is missing
+// or belongs to another log. A segment that cannot be read stays where it is.
+func (r *recovery) checkSegmentsBeforeGap() error {
+	covered := r.report.Snapshot.Index
+	for _, s := range r.damaged {
+		covered = max(covered, s.index)
+	}
+	var removable []string
+	for _, name := range r.removable {
+		if numbers := segment.FindFiles([]string{name}).Segments; len(numbers) > 0 {
+			alone := &recovery{fs: r.fs, dir: r.dir, segments: []segmentInfo{{number: numbers[0]}}}
+			if alone.readLog() != nil {
+				continue
+			}
+			if last := alone.segments[0].last; last > covered {
+				return r.corrupt(segment.Name(r.segments[0].number-1), 0, fmt.Sprintf(
+					"the file is missing, or the later ones belong to another log: %s has entry %d, which no snapshot covers", name, last))
+			}
+		}
+		removable = append(removable, name)
+	}
+	r.removable = removable
+	return nil
 }
 
 func (r *recovery) corrupt(name string, offset int64, reason string) error {
@@ -131,9 +166,15 @@ func (r *recovery) readLog() error {
 		case wrong != "":
 			return r.corrupt(name, 0, wrong)
 		}
-		nextIndex, hard, err := decodeHeaderState(filepath.Join(r.dir, name), header)
-		if err != nil {
-			return err
+		records := segment.NewScanner(data, header, crc)
+		if r.version = r.segmentVersion(i, header, *records); r.version != version1 {
+			if err := codec.CheckVersion(filepath.Join(r.dir, name), uint32(r.version), recordVersion); err != nil {
+				return err
+			}
+		}
+		nextIndex, hard, ok := decodeHeaderState(header, r.version)
+		if !ok {
+			return r.corrupt(name, 0, "the state in the header cannot be decoded, although its checksum is right")
 		}
 		r.segments[i].size = int64(len(data))
 		r.report.Bytes += int64(len(data))
@@ -142,7 +183,7 @@ func (r *recovery) readLog() error {
 		} else if err := r.checkContiguous(i-1, before, header); err != nil {
 			return err
 		}
-		if err := r.readSegment(i, segment.NewScanner(data, header, crc)); err != nil {
+		if err := r.readSegment(i, records); err != nil {
 			return err
 		}
 		r.report.Records += r.tail.Count
@@ -195,12 +236,16 @@ func (r *recovery) readSegment(i int, s *segment.Scanner) error {
 		if !ok {
 			break
 		}
-		batch, ok := decodeBatch(bytes.Clone(content)) // a copy, because the entries refer to it
+		batch, ok := decodeBatch(bytes.Clone(content), r.version) // a copy, because the entries refer to it
 		if !ok {
 			return r.corrupt(name, at, "the record cannot be decoded, although its checksum is right")
 		}
 		if len(batch.Entries) > 0 && batch.Entries[0].Index > cmp.Or(batch.ResetTo, r.nextIndex) {
 			return r.corrupt(name, at, fmt.Sprintf("entry %d does not follow", batch.Entries[0].Index))
+		}
+		// Save leaves room for a record with any vote after each batch.
+		if i == len(r.segments)-1 && len(batch.Entries) > 0 && s.Offset+MaxName > r.segments[i].size {
+			return r.corrupt(name, s.Offset, "the file was cut short")
 		}
 		r.apply(i, batch)
 	}
@@ -208,6 +253,9 @@ func (r *recovery) readSegment(i int, s *segment.Scanner) error {
 		torn, lost := s.CheckRest()
 		if lost != "" {
 			return r.corrupt(name, s.Offset, lost)
+		}
+		if size := r.segments[i].size; size < minSegmentSize {
+			return r.corrupt(name, size, "the file was cut short")
 		}
 		r.report.Torn = torn
 	}

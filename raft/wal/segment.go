@@ -1,6 +1,7 @@
 package wal
 
 import (
+	"bytes"
 	"encoding/binary"
 
 	"github.com/parley-go/parley/internal/segment"
@@ -14,7 +15,8 @@ import (
 // little-endian), and the hard state as in a record.
 const segmentKind = "parleyWL"
 
-// recordVersion is the version of the format of records.
+// recordVersion is the version of the format of records. A later format must also change
+// the version in segment.Header, because this byte can have any value in version1.
 const recordVersion = 2
 
 // segmentInfo describes a segment.
@@ -43,17 +45,14 @@ func encodeHeaderState(nextIndex uint64, hard raft.HardState) []byte {
 	return appendHardState(binary.LittleEndian.AppendUint64([]byte{recordVersion}, nextIndex), hard)
 }
 
-// decodeHeaderState decodes the state in the header of the segment at a path.
-func decodeHeaderState(path string, h segment.Header) (nextIndex uint64, hard raft.HardState, err error) {
+// decodeHeaderState decodes the state in the header of a segment of the given version.
+func decodeHeaderState(h segment.Header, version byte) (nextIndex uint64, hard raft.HardState, ok bool) {
 	r := codec.Reader{Rest: h.Info}
-	if err := r.Version(path, recordVersion); err != nil {
-		return 0, hard, err
+	if version != version1 && r.Byte() != version {
+		return 0, hard, false
 	}
-	nextIndex, hard = r.Uint64(), readHardState(&r)
-	if r.Err != nil || nextIndex == 0 {
-		err = &CorruptError{path, 0, "the state in the header cannot be decoded, although its checksum is right"}
-	}
-	return nextIndex, hard, err
+	nextIndex, hard = r.Uint64(), readHardState(&r, version)
+	return nextIndex, hard, r.Err == nil && nextIndex != 0 && len(bytes.TrimLeft(r.Rest, "\x00")) == 0
 }
 
 // The names of other files in the directory. Snapshots have their index and term as name.

@@ -53,6 +53,18 @@ func appendInfo(b []byte, info raft.SnapshotInfo) ([]byte, error) {
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), nil
 }
 
+// decodeInfo decodes the description in a snapshot of the given version.
+func decodeInfo(b []byte, version uint32) (info raft.SnapshotInfo, err error) {
+	if version == version1 {
+		return decodeInfoVersion1(b)
+	}
+	if err := codec.CheckVersion("the snapshot", version, snapshotVersion); err != nil {
+		return info, err
+	}
+	err = info.UnmarshalBinary(b)
+	return info, err
+}
+
 // A snapshotLayout says where the contents of a snapshot are in its file.
 type snapshotLayout struct {
 	info       raft.SnapshotInfo
@@ -102,11 +114,8 @@ func readLayout(f disk.File, name string) (*snapshotLayout, error) {
 	if crc32.Checksum(content, castagnoli) != sum {
 		return nil, corrupt(0, "the checksum of the header is wrong")
 	}
-	if err := codec.CheckVersion(name, binary.LittleEndian.Uint32(prefix[8:]), snapshotVersion); err != nil {
-		return nil, err
-	}
-	var info raft.SnapshotInfo
-	switch err := info.UnmarshalBinary(content[snapshotPrefixSize:]); {
+	info, err := decodeInfo(content[snapshotPrefixSize:], binary.LittleEndian.Uint32(prefix[8:]))
+	switch {
 	case errors.Is(err, raft.ErrVersion):
 		return nil, fmt.Errorf("%s: %w", name, err)
 	case err != nil:
