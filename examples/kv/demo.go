@@ -20,6 +20,7 @@ const demoTimeout = time.Minute
 func demo(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
 	flags := flag.NewFlagSet("demo", flag.ContinueOnError)
 	mode := flags.String("mode", modeAP, "`mode` of the servers, ap or cp: see kv serve -h")
+	historyPath := flags.String("history", "", "-mode cp: `file` for the calls that were checked, each as a line of JSON")
 	flags.Usage = func() {
 		fmt.Fprintln(flags.Output(), "kv demo starts three servers, causes failures while clients write, and checks that no data is lost.")
 		flags.PrintDefaults()
@@ -32,6 +33,18 @@ func demo(ctx context.Context, args []string, stdout, stderr io.Writer) (err err
 	}
 	if *mode != modeAP && *mode != modeCP {
 		return usageError{fmt.Errorf("-mode is %q, it must be ap or cp", *mode)}
+	}
+	history := io.Discard
+	if *historyPath != "" {
+		if *mode != modeCP {
+			return usageError{errors.New("-history goes with -mode cp")}
+		}
+		var file *os.File
+		if file, err = os.OpenFile(*historyPath, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
+			return err
+		}
+		defer func() { err = errors.Join(err, file.Close()) }()
+		history = file
 	}
 
 	dir, err := os.MkdirTemp("", "parley-kv-")
@@ -54,7 +67,7 @@ func demo(ctx context.Context, args []string, stdout, stderr io.Writer) (err err
 	began := time.Now()
 	d := &demoRun{out: stdout, servers: servers[:3]}
 	if *mode == modeCP {
-		err = d.runRaft(ctx)
+		err = d.runRaft(ctx, history)
 	} else {
 		err = d.runQuorum(ctx, servers[3])
 	}
@@ -107,6 +120,7 @@ func (d *demoRun) printServers() {
 // A demoClient is a Redis client that knows all servers. It uses one of them until a command
 // fails, and then the next one.
 type demoClient struct {
+	id      int // in the history
 	servers []*process
 	current int
 	conn    redis.Conn

@@ -2,15 +2,17 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"sync"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
 )
 
-// runRaft is the demo of -mode cp.
-func (d *demoRun) runRaft(ctx context.Context) error {
+// runRaft is the demo of -mode cp. It writes all calls to history, also if it fails.
+func (d *demoRun) runRaft(ctx context.Context, history io.Writer) (err error) {
 	d.step("Three servers start. They elect a leader, and store their data on disk.")
 	if err := d.startAll(ctx); err != nil {
 		return err
@@ -19,7 +21,8 @@ func (d *demoRun) runRaft(ctx context.Context) error {
 
 	d.step("Six clients count with INCR, through all servers.")
 	d.print("If an INCR is lost or done twice, the numbers that they get show it.")
-	c := &counter{seen: map[int64]bool{}}
+	c := &counter{seen: map[int64]bool{}, began: time.Now()}
+	defer func() { err = errors.Join(err, writeHistory(history, c.calls)) }()
 	stopClients := c.startClients(ctx, d.servers, 6)
 	defer stopClients()
 
@@ -43,7 +46,7 @@ func (d *demoRun) runRaft(ctx context.Context) error {
 	}
 
 	d.step("All servers are killed at the same time, and start again from their disks.")
-	err := d.measureOutage(ctx, c, func() error {
+	err = d.measureOutage(ctx, c, func() error {
 		for _, server := range d.servers {
 			server.kill()
 		}
@@ -57,7 +60,9 @@ func (d *demoRun) runRaft(ctx context.Context) error {
 	stopClients()
 	d.print("%d INCR were acknowledged. %d failed when a server was killed. These may be done or not.", len(c.seen), c.failed)
 	for _, server := range d.servers {
-		total, err := redis.Int64(server.do("GET", counterKey))
+		client := &demoClient{servers: []*process{server}}
+		total, err := c.send(client, "GET")
+		client.close()
 		if err != nil {
 			return err
 		}
@@ -106,11 +111,14 @@ const counterKey = "counter"
 
 // A counter checks the replies to all clients that increment the same key.
 type counter struct {
+	began time.Time
+
 	mu      sync.Mutex
 	seen    map[int64]bool // the replies to all clients
 	highest int64          // of these
 	failed  int            // INCR with an error or without a reply
 	err     error          // the first wrong reply
+	calls   []call
 }
 
 // startClients starts clients that increment the key until stop is called or ctx ends.
@@ -119,7 +127,7 @@ func (c *counter) startClients(ctx context.Context, servers []*process, clients 
 	var running sync.WaitGroup
 	for n := range clients {
 		running.Go(func() {
-			client := &demoClient{servers: servers, current: n % len(servers)}
+			client := &demoClient{id: n + 1, servers: servers, current: n % len(servers)}
 			defer client.close()
 			for ctx.Err() == nil {
 				if c.increment(client) != nil {
@@ -143,7 +151,7 @@ func (c *counter) increment(client *demoClient) error {
 	if err := client.connect(); err != nil {
 		return err // no INCR was sent
 	}
-	n, err := redis.Int64(client.do("INCR", counterKey))
+	n, err := c.send(client, "INCR")
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil {
@@ -152,6 +160,17 @@ func (c *counter) increment(client *demoClient) error {
 	}
 	c.addReply(before, n)
 	return nil
+}
+
+// send sends INCR or GET, and adds the call to the history.
+func (c *counter) send(client *demoClient, command string) (int64, error) {
+	sent := call{Client: client.id, Key: counterKey, Incr: command == "INCR", Begun: time.Since(c.began)}
+	n, err := redis.Int64(client.do(command, counterKey))
+	sent.Answered, sent.Number, sent.Ended = err == nil, n, time.Since(c.began)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.calls = append(c.calls, sent)
+	return n, err
 }
 
 func (c *counter) addReply(before, n int64) {

@@ -16,7 +16,7 @@ import (
 // version, the time, and the fields of each update. Numbers are uvarints, and byte slices
 // follow their length.
 type logEntry struct {
-	Time    int64 // of the node that proposed the entry, as Unix time in milliseconds
+	Time    int64 // of the node that proposed the entry, as Unix time in milliseconds; above 0
 	Updates []update
 }
 
@@ -49,6 +49,9 @@ var errEntryTooShort = errors.New("it ends too early")
 
 // decode replaces e. It uses the memory of e.Updates again, and keeps no reference to data.
 func (e *logEntry) decode(data []byte) (err error) {
+	if isRelease1Entry(data) {
+		return e.decodeRelease1(data)
+	}
 	number := func() uint64 {
 		n, size := binary.Uvarint(data)
 		if size <= 0 {
@@ -57,6 +60,13 @@ func (e *logEntry) decode(data []byte) (err error) {
 		}
 		data = data[size:]
 		return n
+	}
+	known := func(what string, highest byte) byte {
+		n := number()
+		if n > uint64(highest) && err == nil {
+			err = fmt.Errorf("it has %s %d, this program knows 0 to %d", what, n, highest)
+		}
+		return byte(n)
 	}
 	slice := func() (s []byte) {
 		size := number()
@@ -74,8 +84,10 @@ func (e *logEntry) decode(data []byte) (err error) {
 	e.Time, e.Updates = int64(number()), e.Updates[:0]
 	for len(data) > 0 && err == nil {
 		e.Updates = append(e.Updates, update{
-			Operation: operation(number()), Condition: condition(number()), Expires: int64(number()), Delta: int64(number()),
-			Index: number(), KeepTTL: number() == 1, ReturnOld: number() == 1,
+			Operation: operation(known("operation", byte(operationCount-1))),
+			Condition: condition(known("condition", byte(conditionCount-1))),
+			Expires:   int64(number()), Delta: int64(number()), Index: number(),
+			KeepTTL: known("option", 1) == 1, ReturnOld: known("option", 1) == 1,
 			Key: slice(), Value: slice(), Expected: slice(),
 		})
 	}

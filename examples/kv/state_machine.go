@@ -3,13 +3,11 @@ package main
 import (
 	"bytes"
 	"fmt"
-	"io"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
-	"github.com/fxamacker/cbor/v2"
 	"github.com/tidwall/btree"
 
 	"github.com/parley-go/parley/raft"
@@ -157,7 +155,7 @@ func (m *stateMachine) Apply(commands []raft.Command) error {
 	entry := &m.decoded
 	for i := range commands {
 		if err := entry.decode(commands[i].Data); err != nil {
-			return fmt.Errorf("decoding a log entry: %w", err)
+			return fmt.Errorf("log entry %d needs a newer kv: %w", commands[i].Index, err)
 		}
 		var err error
 		if commands[i].Result, err = encodeResults(m.applyEntry(entry, commands[i].Index), len(entry.Updates)); err != nil {
@@ -206,6 +204,9 @@ func (m *stateMachine) applyEntry(entry *logEntry, index uint64) []result {
 			m.setItem(u.Key, nil)
 		default:
 			it.Index = index
+			if u.release1 {
+				it.Index = release1Index
+			}
 			m.setItem(u.Key, it)
 		}
 	}
@@ -224,63 +225,4 @@ func (m *stateMachine) deleteExpired() {
 	for _, key := range expired {
 		m.setItem(key, nil)
 	}
-}
-
-// A snapshot consists of a snapshotHeader and all items, each as a keyedItem.
-type snapshotHeader struct {
-	_       struct{} `cbor:",toarray"`
-	LogTime int64
-	Items   int
-}
-
-// Snapshot returns a function that writes the present state. Copy takes no time, because
-// the copy shares its memory with the original until one of them changes. So the node can
-// apply more entries while it writes the snapshot.
-func (m *stateMachine) Snapshot() (write func(io.Writer) error, err error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	items, logTime := m.items.Copy(), m.logTime
-	return func(w io.Writer) error {
-		header := snapshotHeader{LogTime: logTime}
-		for _, b := range items.Scan {
-			header.Items += len(b)
-		}
-		encoder := cbor.NewEncoder(w)
-		if err := encoder.Encode(header); err != nil {
-			return err
-		}
-		for _, b := range items.Scan {
-			for i := range b {
-				if err := encoder.Encode(&b[i]); err != nil {
-					return err
-				}
-			}
-		}
-		return nil
-	}, nil
-}
-
-// Restore replaces the state with that of a snapshot. After an error, the state is
-// unchanged.
-func (m *stateMachine) Restore(r io.Reader) error {
-	decoder := cbor.NewDecoder(r)
-	var header snapshotHeader
-	if err := decoder.Decode(&header); err != nil {
-		return fmt.Errorf("reading a snapshot: %w", err)
-	}
-	var next stateMachine
-	for range header.Items {
-		var it keyedItem
-		if err := decoder.Decode(&it); err != nil {
-			return fmt.Errorf("reading a snapshot: %w", err)
-		}
-		next.setItem(it.Key, &it.Item)
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.items, m.sweepFrom = next.items, 0
-	if header.LogTime > 0 {
-		m.setLogTime(header.LogTime)
-	}
-	return nil
 }

@@ -65,6 +65,8 @@ type update struct {
 	Expected  []byte // for ifEqual
 	KeepTTL   bool   // opSet does not change the time of expiry
 	ReturnOld bool   // the result contains the old item
+
+	release1 bool // the update is from a log of release 1
 }
 
 type operation byte
@@ -80,6 +82,8 @@ const (
 	opGet   // changes nothing
 	opFlush // deletes all keys
 	opWatch // if item.Index is not Index, the updates that follow are not applied
+
+	operationCount
 )
 
 // A condition says when an update changes its key.
@@ -95,6 +99,8 @@ const (
 	ifExpiresEarlier // than Expires
 	ifExpiresLater
 	ifExpiresLaterOrNever
+
+	conditionCount
 )
 
 // A result says what an update did.
@@ -157,14 +163,14 @@ func (u update) apply(old *item) (*item, result) {
 		r.Value, r.Error = incrementFloat(old, u.Value)
 		it.Value = r.Value
 	case opAppend:
-		it.Value, r.Error = overwrite(it.Value, int64(len(it.Value)), u.Value)
+		it.Value, r.Error = u.overwrite(it.Value, int64(len(it.Value)))
 		r.Number = int64(len(it.Value))
 	case opSetRange:
 		if len(u.Value) == 0 {
 			r.Number = int64(len(it.Value))
 			return old, r
 		}
-		it.Value, r.Error = overwrite(it.Value, u.Delta, u.Value)
+		it.Value, r.Error = u.overwrite(it.Value, u.Delta)
 		r.Number = int64(len(it.Value))
 	case opExpire:
 		it.Expires = u.Expires
@@ -251,11 +257,15 @@ func parseFloat(text []byte) (*big.Float, bool) {
 	return f, err == nil
 }
 
-// overwrite returns a copy of value with part at a position. It adds zeros if value is too
+// overwrite returns a copy of value with u.Value at a position. It adds zeros if value is too
 // short.
-func overwrite(value []byte, position int64, part []byte) ([]byte, replyError) {
-	if position > maxValue-int64(len(part)) {
-		return nil, replyError(fmt.Sprintf("ERR a value has at most %d bytes, this one would have %d", maxValue, uint64(position)+uint64(len(part))))
+func (u update) overwrite(value []byte, position int64) ([]byte, replyError) {
+	part, limit := u.Value, int64(maxValue)
+	if u.release1 {
+		limit = release1MaxValue
+	}
+	if position > limit-int64(len(part)) {
+		return nil, replyError(fmt.Sprintf("ERR a value has at most %d bytes, this one would have %d", limit, uint64(position)+uint64(len(part))))
 	}
 	changed := make([]byte, max(int64(len(value)), position+int64(len(part))))
 	copy(changed, value)
