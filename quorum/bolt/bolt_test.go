@@ -46,6 +46,19 @@ func scan(s *Storage) (entries []quorum.Entry, err error) {
 	return entries, nil
 }
 
+func reopen(t *testing.T, s *Storage) *Storage {
+	t.Helper()
+	require.NoError(t, s.Close())
+	return open(t, s.path)
+}
+
+func requireEntries(t *testing.T, s *Storage, want []quorum.Entry) {
+	t.Helper()
+	entries, err := scan(s)
+	require.NoError(t, err)
+	require.Equal(t, want, entries)
+}
+
 func TestTheFileAndItsBackupHaveAllChanges(t *testing.T) {
 	s := open(t, newPath(t))
 	state, err := s.LoadState()
@@ -135,12 +148,19 @@ func TestDamageIsReported(t *testing.T) {
 	}
 }
 
-func TestAllCallsFailAfterAFailedWrite(t *testing.T) {
+func TestAFullDiskFailsOnlyTheWrite(t *testing.T) {
 	s := open(t, newPath(t))
+	require.NoError(t, s.Put("k", record("old")))
+	large := record(string(make([]byte, 1<<20)))
 	s.db.MaxSize = 1 // like a full disk
-	require.Error(t, s.Put("k", record(string(make([]byte, 1<<20)))))
-	_, err := s.Get("k")
-	require.ErrorContains(t, err, "an earlier write has failed")
+	require.Error(t, s.Put("k", large))
+	want := []quorum.Entry{{Key: "k", Record: record("old")}}
+	requireEntries(t, s, want)
+	requireEntries(t, open(t, writeFile(t, backUp(t, s))), want)
+
+	s.db.MaxSize = 0
+	require.NoError(t, s.Put("later", large))
+	requireEntries(t, reopen(t, s), append(want, quorum.Entry{Key: "later", Record: large}))
 }
 
 func TestTheFormatIsFrozen(t *testing.T) {

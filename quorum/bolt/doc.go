@@ -11,13 +11,24 @@
 // # What to know
 //
 //   - A write returns when it is synced to disk. Concurrent writes share a sync.
-//   - Every record has a checksum. If the file is damaged, delete it and start the node
-//     again. The node then copies its keys from the other members.
-//   - After a failed write, as on a full disk, all calls fail until the file is opened
+//   - If the disk is full, writes fail until there is space again. Reads and backups go on.
+//     If the very last step of a commit fails, all calls fail until the file is opened
 //     again, because it is unknown what the disk has.
 //   - The file reuses the space of deleted keys, but never shrinks.
 //   - [Storage.WriteTo] makes a backup while the node runs. To start a node from a
-//     backup, set quorum.Config.Restored.
+//     backup, set quorum.Config.Restored. On Windows and 32-bit systems, and after a growth
+//     of more than 16 GiB since Open, calls may have to wait for the end of a backup.
 //
-// The file is a database of go.etcd.io/bbolt.
+// # Damage
+//
+// Every record has a checksum, and so has the set of all records. The node fetches a damaged
+// record from the other owners. If Open finds a damaged page or key, it copies the readable
+// records to a new file, and the node fetches the rest. That needs space for the copy. The
+// old file stays as NAME.damaged-TIME until you delete it.
+//
+// If the file was cut short or its root is damaged, Open returns quorum.ErrCorrupt and
+// changes nothing. docs/quorum-operations.md says how to replace it.
+//
+// The file is a database of go.etcd.io/bbolt. It cannot be moved to a machine with another
+// byte order, and is limited to 2 GiB on 32-bit systems.
 package bolt
