@@ -54,7 +54,7 @@ func Example_retryBehindBreaker() {
 
 // Limit how often something happens.
 func Example_rateLimit() {
-	limiter, err := ratelimit.New(ratelimit.Per(100, time.Second), 2) // 100 a second, 2 at once
+	limiter, err := ratelimit.New(ratelimit.Per(100, time.Second), 2) // 100 a second, with a burst of 2
 	if err != nil {
 		panic(err)
 	}
