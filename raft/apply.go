@@ -2,6 +2,7 @@ package raft
 
 import (
 	"fmt"
+	"sync/atomic"
 
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/sessions"
@@ -15,11 +16,12 @@ const maxApplyBytes = 1 << 20
 type applier struct {
 	run func() // Node.runApplier, stored so that starting it does not allocate
 
-	// Guarded by Node.mu. Only the goroutine writes index and term.
+	durable      durableState
+	snapshotSize atomic.Int64 // of the snapshot that was last written or restored
+
+	// Guarded by Node.mu. Only the goroutine writes index.
 	running         bool
 	index           uint64        // of the last applied entry
-	term            uint64        // of the last applied entry
-	caughtUp        bool          // see Node.Ready
 	toRestore       *SnapshotInfo // a snapshot from the leader that replaces the state; nil if none
 	writingSnapshot bool
 	snapshotCallers []chan error // callers of Node.Snapshot that wait for the next snapshot
@@ -53,10 +55,19 @@ type sessionResult struct {
 	seq     uint64
 }
 
+// limit returns the last entry that may be applied. A state on disk must not get ahead of the
+// saved log, because a restart rebuilds the sessions from the log.
+func (a *applier) limit(c *core.Core) uint64 {
+	if a.durable.machine != nil {
+		return min(c.CommitIndex(), c.SavedIndex())
+	}
+	return c.CommitIndex()
+}
+
 // startApplier starts the goroutine if there is something to apply. The caller holds mu.
 func (n *Node) startApplier() {
 	a := &n.applier
-	if !a.running && n.failure == nil && (n.core.CommitIndex() > a.index || a.toRestore != nil || a.mustTakeSnapshot()) {
+	if !a.running && n.failure == nil && (a.limit(n.core) > a.index || a.toRestore != nil || a.durable.due > 0 || a.mustTakeSnapshot()) {
 		a.running = true
 		n.workers.Add(1)
 		go a.run()
@@ -74,12 +85,18 @@ func (n *Node) runApplier() {
 		}
 	}()
 	for {
-		entries, restore, snapshot := n.nextToApply()
+		work := n.nextToApply()
+		entries := work.entries
 		switch {
-		case restore != nil:
-			n.installSnapshot(*restore)
+		case work.checkpoint > 0:
+			if err := n.applier.durable.checkpoint(work.checkpoint); err != nil {
+				n.recordApplied(nil, err)
+			}
 			continue
-		case snapshot:
+		case work.restore != nil:
+			n.installSnapshot(*work.restore)
+			continue
+		case work.snapshot:
 			n.takeSnapshot()
 			continue
 		case len(entries) == 0:
@@ -95,26 +112,38 @@ func (n *Node) runApplier() {
 	}
 }
 
-// nextToApply returns the next work: entries to apply, a snapshot to restore, or true if a
-// snapshot must be taken. If it returns nothing, the goroutine has to end.
-func (n *Node) nextToApply() (entries []Entry, restore *SnapshotInfo, snapshot bool) {
+// applyWork is the next step of the applier. The first field that is set counts.
+type applyWork struct {
+	checkpoint uint64 // for DurableStateMachine.Checkpoint
+	restore    *SnapshotInfo
+	snapshot   bool // take a snapshot
+	entries    []Entry
+}
+
+// nextToApply returns the next work. If it is empty, the goroutine has to end.
+func (n *Node) nextToApply() applyWork {
 	a := &n.applier
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	if index := a.durable.due; index > 0 && n.failure == nil { // also during Close, to spare the next start a Restore
+		a.durable.due = 0
+		return applyWork{checkpoint: index}
+	}
 	if n.closed || n.failure != nil {
 		a.running = false
-		return nil, nil, false
+		return applyWork{}
 	}
 	if a.toRestore != nil || a.mustTakeSnapshot() {
-		return nil, a.toRestore, true
+		return applyWork{restore: a.toRestore, snapshot: true}
 	}
-	if entries = n.core.Entries(a.index+1, n.core.CommitIndex(), maxApplyBytes); len(entries) == 0 {
+	entries := n.core.Entries(a.index+1, a.limit(n.core), maxApplyBytes)
+	if len(entries) == 0 {
 		a.running = false
-		return nil, nil, false
+		return applyWork{}
 	}
 	last := &entries[len(entries)-1]
 	a.waiters, a.notified = n.takeWaiters(last.Index, last.Term, a.waiters[:0]), 0
-	return entries, nil, false
+	return applyWork{entries: entries}
 }
 
 // recordApplied updates the state of the node after a batch.
@@ -126,7 +155,7 @@ func (n *Node) recordApplied(entries []Entry, err error) {
 		return
 	}
 	last := &entries[len(entries)-1]
-	n.applier.index, n.applier.term = last.Index, last.Term
+	n.applier.index = last.Index
 	n.unapplied -= core.SizeOf(entries)
 	n.stats.Applied += uint64(len(entries))
 	if len(n.appliedWaiters) > 0 {
@@ -143,6 +172,19 @@ func (n *Node) failAfterGoexit(what string) {
 	n.flushAndUnlock(now, nil)
 }
 
+// replay applies the log up to an index while the node starts.
+func (n *Node) replay(last uint64) error {
+	for a := &n.applier; a.index < last; {
+		entries := n.core.Entries(a.index+1, last, maxApplyBytes)
+		if err := n.applyBatch(entries); err != nil {
+			return err
+		}
+		n.countTowardSnapshot(entries)
+		a.index += uint64(len(entries))
+	}
+	return nil
+}
+
 // applyBatch applies entries. The state machine gets only the commands. Repeated commands
 // of sessions get their earlier results.
 func (n *Node) applyBatch(entries []Entry) error {
@@ -153,7 +195,7 @@ func (n *Node) applyBatch(entries []Entry) error {
 		var err error
 		switch e.Kind {
 		case EntryCommand:
-			a.addCommand(e.Index, e.Data)
+			a.addCommand(Command{Index: e.Index, Data: e.Data})
 		case EntrySession:
 			err = n.applySession(e)
 		case EntryNoop, EntryMembership, EntryDisks, EntryRecovery:
@@ -179,9 +221,13 @@ func (a *applier) reset() {
 }
 
 // addCommand adds an entry whose result comes from the state machine.
-func (a *applier) addCommand(index uint64, data []byte) {
+func (a *applier) addCommand(c Command) {
+	if c.Index <= a.durable.applied {
+		a.addResult(nil, nil)
+		return
+	}
 	a.results = append(a.results, entryResult{command: len(a.commands)})
-	a.commands = append(a.commands, Command{Index: index, Data: data})
+	a.commands = append(a.commands, c)
 }
 
 // addResult adds an entry whose result is known.
@@ -210,8 +256,12 @@ func (n *Node) applySession(e *Entry) error {
 	}
 	switch state {
 	case sessions.New:
+		if e.Index <= a.durable.applied {
+			a.addResult(nil, nil)
+			return a.durable.loadResult(e.Index, &s, a.sessions)
+		}
 		a.sessionResults = append(a.sessionResults, sessionResult{len(a.commands), s.Session, s.Seq})
-		a.addCommand(e.Index, s.Data)
+		a.addCommand(Command{Index: e.Index, Data: s.Data, InSession: true})
 	case sessions.Applied:
 		a.addResult(result, nil)
 	case sessions.ResultDropped:

@@ -42,7 +42,7 @@ func (n *Node) Snapshot(ctx context.Context) error {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
-		return contexterror.Of(ctx)
+		return n.explainWait(ctx, "the snapshot is not complete")
 	}
 }
 

@@ -17,10 +17,17 @@ import (
 // every node, also on a learner. Concurrent calls share one round of messages.
 //
 // Barrier waits if there is no leader. The errors are ErrClosed, ErrFailed, ErrRemoved,
-// and that of ctx.
+// and that of ctx, with the reason for the wait.
 func (n *Node) Barrier(ctx context.Context) error {
-	for {
-		index, term, err := n.readIndex(ctx)
+	if !n.handover.enter() {
+		return ErrClosed
+	}
+	defer n.handover.leave()
+	for timeouts := 0; ; {
+		index, term, err := n.readIndex(ctx, timeouts)
+		if errors.Is(err, errTimeout) {
+			timeouts++
+		}
 		if err == nil {
 			if err = n.waitApplied(ctx, index, term); err != errLeaderChanged {
 				return err
@@ -35,55 +42,25 @@ func (n *Node) Barrier(ctx context.Context) error {
 	}
 }
 
-// Ready waits until the node has caught up with its group for the first time since its
-// start, and until its disk counts for majorities. In a rolling restart, wait for Ready
-// before you stop the next node. Once Ready has succeeded, it always returns at once, even
-// if the node falls behind. The errors are those of Barrier.
-func (n *Node) Ready(ctx context.Context) error {
-	n.mu.Lock()
-	err, ready := n.unavailable(), n.applier.caughtUp
-	n.mu.Unlock()
-	if err != nil || ready {
-		return err
-	}
-	for {
-		if err := n.Barrier(ctx); err != nil {
-			return err
-		}
-		n.mu.Lock()
-		ready = n.applier.caughtUp || n.core.Registered()
-		n.applier.caughtUp = ready
-		n.mu.Unlock()
-		if ready {
-			return nil
-		}
-		if err := n.waitForChange(ctx); err != nil {
-			return err
-		}
-	}
-}
-
 // readIndex returns an index from which reads are linearizable, and the term of the
-// leader that has confirmed it.
-func (n *Node) readIndex(ctx context.Context) (index, term uint64, err error) {
+// leader that has confirmed it. timeouts is the number of earlier attempts without an answer.
+func (n *Node) readIndex(ctx context.Context, timeouts int) (index, term uint64, err error) {
 	if ctx.Err() != nil {
 		return 0, 0, contexterror.Of(ctx)
 	}
 	if n.isLeader.Load() {
 		return n.readIndexAsLeader(ctx)
 	}
-	leader, _, err := n.findLeader(ctx)
+	leader, err := n.findLeader(ctx)
 	if err != nil {
 		return 0, 0, err
 	}
-	if leader == n.name {
+	if leader.node == n.name {
 		return 0, 0, errLeaderChanged
 	}
 	n.addOne(&n.stats.Forwarded)
-	// The timeout is short, because it does no harm to ask again.
-	limited, cancel := context.WithTimeout(ctx, n.config.Election)
-	defer cancel()
-	response, err := n.call(limited, leader, &request{op: opRead})
+	// The first timeout is short, because it does no harm to ask again.
+	response, err := leader.call(ctx, &request{op: opRead}, longerTimeout(n.config.Election, timeouts), leader.replaced)
 	if err != nil {
 		return 0, 0, err
 	}
@@ -91,7 +68,7 @@ func (n *Node) readIndex(ctx context.Context) (index, term uint64, err error) {
 	index, term = r.Uvarint(), r.Uvarint()
 	commit := r.Uvarint()
 	if r.Err != nil || len(r.Rest) > 0 {
-		return 0, 0, fmt.Errorf("%w: read index from %s", errMalformed, leader)
+		return 0, 0, fmt.Errorf("%w: read index from %s", errMalformed, leader.node)
 	}
 	now := n.lock()
 	n.core.LearnCommit(now, term, commit) // earlier than with the next heartbeat
@@ -114,7 +91,7 @@ func (n *Node) readIndexAsLeader(ctx context.Context) (index, term uint64, err e
 	w := n.newWaiter()
 	n.queue.addRead(n, w)
 	if w.wait(ctx) != waiterDone {
-		return 0, 0, contexterror.Of(ctx)
+		return 0, 0, n.explainWait(ctx, "no majority has confirmed the leader yet")
 	}
 	index, term, err = w.index, w.term, w.err
 	w.recycle()
@@ -189,9 +166,10 @@ func (n *Node) waitApplied(ctx context.Context, index, term uint64) error {
 	case <-ctx.Done():
 	}
 	n.mu.Lock()
-	defer n.mu.Unlock()
 	n.appliedWaiters = slices.DeleteFunc(n.appliedWaiters, func(w appliedWaiter) bool { return w.done == done })
-	return contexterror.Of(ctx)
+	waitingFor := fmt.Sprintf("the node needs entry %d; it has received %d and applied %d", index, n.core.LastIndex(), n.applier.index)
+	n.mu.Unlock()
+	return n.explainWait(ctx, waitingFor)
 }
 
 // failStaleWaiters returns errLeaderChanged to callers whose index is still uncommitted

@@ -104,7 +104,9 @@ type Config struct {
 	// SnapshotEntries and SnapshotBytes limit the log. The node takes a snapshot when the
 	// entries applied since the last snapshot reach either limit. With higher limits, the node
 	// needs more memory and longer restarts. With lower ones, it writes more. The minimum is 1,
-	// the defaults are DefaultSnapshotEntries and DefaultSnapshotBytes.
+	// the defaults are DefaultSnapshotEntries and DefaultSnapshotBytes. With the defaults and a
+	// DurableStateMachine, the node also waits until these entries have a sixteenth of the size
+	// of the last snapshot, or 1 GiB.
 	SnapshotEntries int
 	SnapshotBytes   int64
 	// DisableSnapshots disables snapshots, so that the log grows without limit. The node

@@ -266,7 +266,8 @@ func TestTrapLeaseReadOfAPausedLeader(t *testing.T) {
 	defer n.flushAndUnlock(now, nil)
 	c := n.core
 	c.Step(now, &core.Message{Kind: core.MsgTimeoutNow, From: "b", Term: 5})
-	n.flush(now, nil)
+	c.NextBatch()
+	c.Saved(now)
 	c.Step(now, &core.Message{Kind: core.MsgVoteReply, From: "b", Disk: diskOf("b"), Term: c.Term()})
 	n.flush(now, nil)
 	require.Equal(t, core.Leader, c.Role())

@@ -87,12 +87,8 @@ func (n *Node) finishRecovery(e *Entry) (info SnapshotInfo, err error) {
 	if err := info.UnmarshalBinary(e.Data); err != nil {
 		return info, err
 	}
-	for next := n.core.FirstIndex(); next < e.Index; {
-		entries := n.core.Entries(next, e.Index-1, maxApplyBytes)
-		if err := n.applyBatch(entries); err != nil {
-			return info, err
-		}
-		next += uint64(len(entries))
+	if err := n.replay(e.Index - 1); err != nil {
+		return info, err
 	}
 	write, err := n.config.StateMachine.Snapshot()
 	if err != nil {
@@ -101,6 +97,10 @@ func (n *Node) finishRecovery(e *Entry) (info SnapshotInfo, err error) {
 	if err := n.writeSnapshot(info, n.applier.sessions.Append(nil), write); err != nil {
 		return info, err
 	}
+	if err := n.applier.durable.checkpoint(info.Index); err != nil {
+		return info, err
+	}
+	n.applier.index, n.applier.entries, n.applier.bytes = info.Index, 0, 0
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.log(slog.LevelWarn, "recovered as a new group", slog.Uint64("last", e.Index-1), slog.Any("voters", info.Membership.Voters))

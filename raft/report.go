@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -29,7 +30,18 @@ const (
 func reportOf(n *Node) nodeReport {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return nodeReport{level: protocolLevel, version: n.config.Version, applied: n.applier.index, reason: n.noLeaderReason()}
+	r := nodeReport{level: protocolLevel, version: n.config.Version, applied: n.applier.index}
+	r.reason = cmp.Or(n.noLeaderReason(), n.watchdog.behindReason())
+	if n.failure != nil {
+		r.reason = n.failure.Error()
+	}
+	if n.failure != nil || n.watchdog.warned || n.snapshots.fetching {
+		r.flags |= reportStalled
+	}
+	if n.handover.stopping.Load() {
+		r.flags |= reportStopping
+	}
+	return r
 }
 
 func (r nodeReport) append(b []byte) []byte {

@@ -16,6 +16,14 @@ import (
 // fails, even if the context of the caller has not ended.
 const requestTimeout = 4
 
+var errTimeout = errors.New("raft: no answer")
+
+// longerTimeout doubles a timeout for each attempt that has timed out, so that a request that
+// is repeated succeeds even if its work takes long.
+func longerTimeout(first time.Duration, timeouts int) time.Duration {
+	return first << min(timeouts, 10)
+}
+
 // A requester sends requests to the nodes of a group, for a Node or a Client. The
 // receiver recognizes repeated proposals by incarnation and the number of the request.
 type requester struct {
@@ -45,11 +53,11 @@ func (r *requester) call(ctx context.Context, to requestTarget, q *request) ([]b
 	case err == nil:
 		return readResponse(to.node, response)
 	case ctx.Err() != nil:
-		return nil, contexterror.Of(ctx)
+		return nil, fmt.Errorf("%w: %s has not answered", contexterror.Of(ctx), to.node)
 	case r.closed.Err() != nil:
 		return nil, ErrClosed
 	case limited.Err() != nil:
-		return nil, fmt.Errorf("raft: no answer from %s within %v", to.node, to.timeout)
+		return nil, fmt.Errorf("%w from %s within %v", errTimeout, to.node, to.timeout)
 	case errors.Is(err, transport.ErrOverflow):
 		return nil, fmt.Errorf("%w: %w: %w", ErrDropped, ErrOverloaded, err)
 	case errors.Is(err, transport.ErrNoService), callerror.IsNotSent(err):
@@ -58,15 +66,8 @@ func (r *requester) call(ctx context.Context, to requestTarget, q *request) ([]b
 	return nil, err
 }
 
-// propose sends an entry to the leader of a term.
-func (r *requester) propose(ctx context.Context, leader requestTarget, term uint64, kind EntryKind, data []byte) ([]byte, error) {
-	q := request{op: opPropose, kind: kind, term: term, incarnation: r.incarnation, seq: r.lastRequest.Add(1), data: data}
-	result, err := r.call(ctx, leader, &q)
-	if err == nil || errors.Is(err, ErrDropped) || errors.Is(err, ErrSessionExpired) {
-		return result, err
-	}
-	if errors.Is(err, ErrUncertain) {
-		return nil, err
-	}
-	return nil, uncertain(err)
+// afterAttempt returns the error of ctx, which has ended, with the text of the error of the last
+// attempt. It does not wrap that error, which may say ErrDropped about this one attempt.
+func afterAttempt(ctx context.Context, last error) error {
+	return fmt.Errorf("%w; last attempt: %s", contexterror.Of(ctx), last.Error())
 }

@@ -3,7 +3,6 @@ package raft
 import (
 	"fmt"
 	"log/slog"
-	"time"
 )
 
 // A saver gives batches to the Storage, one at a time. It has a goroutine while there is
@@ -13,27 +12,6 @@ type saver struct {
 	run       func() // Node.runSaver, stored so that starting it does not allocate
 	running   bool
 	compactTo uint64 // Storage.Compact is to be called with this index; 0: no call
-
-	// memory is the Storage if it is a MemoryStorage. It never blocks, so it needs no
-	// goroutine.
-	memory *MemoryStorage
-}
-
-// saveToMemory saves everything to a MemoryStorage. The caller holds mu.
-func (n *Node) saveToMemory(now time.Duration) {
-	s := &n.saver
-	for batch, ok := n.core.NextBatch(); ok; batch, ok = n.core.NextBatch() {
-		if err := s.memory.Save(batch); err != nil {
-			n.fail(fmt.Errorf("raft: saving: %w", err))
-			return
-		}
-		n.core.Saved(now)
-		n.stats.Saves++
-	}
-	if s.compactTo > 0 {
-		_ = s.memory.Compact(s.compactTo) // always nil
-		s.compactTo = 0
-	}
 }
 
 // startSaver starts the goroutine if there is something to save. The caller holds mu.

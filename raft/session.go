@@ -52,7 +52,7 @@ type Session struct {
 // A proposer is a Node or a Client.
 type proposer interface {
 	ProposeOnce(ctx context.Context, id CommandID, command []byte) (result []byte, err error)
-	propose(ctx context.Context, kind EntryKind, data []byte) (result []byte, err error)
+	propose(ctx context.Context, p proposal) (result []byte, err error)
 	retryInterval() time.Duration
 }
 
@@ -60,7 +60,13 @@ func (n *Node) retryInterval() time.Duration { return n.config.Heartbeat }
 
 // NewSession opens a session. It costs as much as a command, and returns the same errors
 // as Session.Propose.
-func (n *Node) NewSession(ctx context.Context) (*Session, error) { return newSession(ctx, n) }
+func (n *Node) NewSession(ctx context.Context) (*Session, error) {
+	if !n.handover.enter() {
+		return nil, dropped(ErrClosed)
+	}
+	defer n.handover.leave()
+	return newSession(ctx, n)
+}
 
 func newSession(ctx context.Context, p proposer) (*Session, error) {
 	result, err := proposeUntilKnown(ctx, p, (&sessions.Command{Opens: true}).Append(nil))
@@ -117,6 +123,10 @@ type CommandID struct {
 // may be proposed any number of times, on any node. It is applied once, and every call
 // returns the first result, or ErrResultDropped.
 func (n *Node) ProposeOnce(ctx context.Context, id CommandID, command []byte) (result []byte, err error) {
+	if !n.handover.enter() {
+		return nil, dropped(ErrClosed)
+	}
+	defer n.handover.leave()
 	return proposeOnce(ctx, n, id, command, n.config.MaxCommand)
 }
 
@@ -172,8 +182,9 @@ func (s *Session) endCommand(seq uint64) {
 // ends.
 func proposeUntilKnown(ctx context.Context, p proposer, data []byte) ([]byte, error) {
 	mayBeApplied := false // by an earlier attempt
+	entry := proposal{kind: EntrySession, data: data}
 	for {
-		result, err := p.propose(ctx, EntrySession, data)
+		result, err := p.propose(ctx, entry)
 		var final error // set if there is no point in another attempt
 		switch {
 		case err == nil:
@@ -195,7 +206,9 @@ func proposeUntilKnown(ctx context.Context, p proposer, data []byte) ([]byte, er
 		case errors.Is(err, transport.ErrClosed):
 			final = transport.ErrClosed
 		case ctx.Err() != nil:
-			final = contexterror.Of(ctx)
+			final = afterAttempt(ctx, err)
+		case errors.Is(err, errTimeout):
+			entry.timeouts++
 		}
 		switch {
 		case final != nil && mayBeApplied:
@@ -204,11 +217,12 @@ func proposeUntilKnown(ctx context.Context, p proposer, data []byte) ([]byte, er
 			return nil, err
 		}
 		mayBeApplied = mayBeApplied || errors.Is(err, ErrUncertain)
-		timer := time.NewTimer(p.retryInterval())
-		select {
-		case <-ctx.Done():
-		case <-timer.C:
+		switch {
+		case sleep(ctx, p.retryInterval()) == nil:
+		case mayBeApplied:
+			return nil, uncertain(afterAttempt(ctx, err))
+		default:
+			return nil, dropped(afterAttempt(ctx, err))
 		}
-		timer.Stop()
 	}
 }

@@ -38,7 +38,8 @@ func (n *Node) countTowardSnapshot(entries []Entry) bool {
 	a := &n.applier
 	a.entries += len(entries)
 	a.bytes += int64(core.SizeOf(entries))
-	return !n.config.DisableSnapshots && (a.entries >= n.config.SnapshotEntries || a.bytes >= n.config.SnapshotBytes)
+	return !n.config.DisableSnapshots && (a.entries >= n.config.SnapshotEntries || a.bytes >= n.config.SnapshotBytes) &&
+		a.bytes >= a.durable.minLog(&n.config, a.snapshotSize.Load())
 }
 
 // takeSnapshot calls StateMachine.Snapshot, and starts a goroutine that writes the
@@ -88,7 +89,8 @@ func (n *Node) writeSnapshot(info SnapshotInfo, table []byte, write func(io.Writ
 	}
 	defer func() { _ = w.Abort() }() // does nothing after Commit
 	sum := newChecksum()
-	buffered := bufio.NewWriterSize(io.MultiWriter(interruptibleWriter{n, w}, sum), 64<<10)
+	out := &interruptibleWriter{node: n, w: w}
+	buffered := bufio.NewWriterSize(io.MultiWriter(out, sum), 64<<10)
 	header := binary.LittleEndian.AppendUint64([]byte{snapshotVersion}, uint64(len(table)))
 	_, _ = buffered.Write(append(header, table...)) // Flush returns the error
 	if err := write(buffered); err != nil {
@@ -100,23 +102,26 @@ func (n *Node) writeSnapshot(info SnapshotInfo, table []byte, write func(io.Writ
 	if _, err := w.Write(binary.LittleEndian.AppendUint32(nil, sum.Sum32())); err != nil {
 		return err
 	}
+	n.applier.snapshotSize.Store(out.written)
 	return w.Commit()
 }
 
 // An interruptibleWriter returns ErrClosed once the node closes, so that Close does not wait for
 // a large snapshot.
 type interruptibleWriter struct {
-	node *Node
-	w    io.Writer
+	node    *Node
+	w       io.Writer
+	written int64
 }
 
-func (c interruptibleWriter) Write(b []byte) (int, error) {
+func (c *interruptibleWriter) Write(b []byte) (int, error) {
 	c.node.mu.Lock()
 	closed := c.node.closed
 	c.node.mu.Unlock()
 	if closed {
 		return 0, ErrClosed
 	}
+	c.written += int64(len(b))
 	return c.w.Write(b)
 }
 
@@ -138,6 +143,9 @@ func (n *Node) finishSnapshot(info SnapshotInfo, err error, callers []chan error
 		n.log(slog.LevelInfo, "snapshot taken", slog.Uint64("index", info.Index))
 		n.core.SnapshotSaved(info)
 		n.compactLog(info.Index)
+		if d := &n.applier.durable; d.machine != nil {
+			d.due = info.Index
+		}
 	}
 }
 
@@ -161,7 +169,8 @@ func (n *Node) compactLog(index uint64) {
 }
 
 // restoreFromStorage restores the state machine and the sessions from the newest snapshot
-// of the Storage, which must be the given one.
+// of the Storage, which must be the given one. If a durable machine has the state already, it
+// reads only the sessions.
 func (n *Node) restoreFromStorage(info SnapshotInfo) error {
 	r, err := n.config.Storage.OpenSnapshot()
 	if err != nil {
@@ -171,22 +180,23 @@ func (n *Node) restoreFromStorage(info SnapshotInfo) error {
 	if got := r.Info(); got.Index != info.Index || got.Term != info.Term {
 		return fmt.Errorf("%w: the storage has one at index %d of term %d", errSnapshot, got.Index, got.Term)
 	}
-	table := sessions.NewTable(MaxSessions)
-	if err := restoreSnapshot(r, r.Size(), table, n.config.StateMachine); err != nil {
+	a := &n.applier
+	a.sessions, a.entries, a.bytes = sessions.NewTable(MaxSessions), 0, 0
+	a.snapshotSize.Store(r.Size())
+	if a.durable.applied >= info.Index {
+		return readSessions(io.NewSectionReader(r, 0, r.Size()), r.Size(), a.sessions)
+	}
+	if err := restoreSnapshot(r, r.Size(), a.sessions, n.config.StateMachine); err != nil {
 		return err
 	}
-	a := &n.applier
-	a.sessions, a.entries, a.bytes = table, 0, 0
-	return nil
+	return a.durable.checkpoint(info.Index)
 }
 
-// restoreSnapshot decodes the contents of a snapshot.
-func restoreSnapshot(r io.ReaderAt, size int64, table *sessions.Table, machine StateMachine) error {
+// readSessions decodes the contents of a snapshot up to the data of the state machine.
+func readSessions(content io.Reader, size int64, table *sessions.Table) error {
 	if size < snapshotHeaderSize+checksumSize {
 		return fmt.Errorf("%w: it has %d bytes", errSnapshot, size)
 	}
-	sum := newChecksum()
-	content := io.TeeReader(bufio.NewReaderSize(io.NewSectionReader(r, 0, size-checksumSize), 64<<10), sum)
 	var header [snapshotHeaderSize]byte
 	if _, err := io.ReadFull(content, header[:]); err != nil {
 		return err
@@ -202,7 +212,14 @@ func restoreSnapshot(r io.ReaderAt, size int64, table *sessions.Table, machine S
 	if _, err := io.ReadFull(content, encoded); err != nil {
 		return err
 	}
-	if err := table.Decode(encoded); err != nil {
+	return table.Decode(encoded)
+}
+
+// restoreSnapshot decodes the contents of a snapshot.
+func restoreSnapshot(r io.ReaderAt, size int64, table *sessions.Table, machine StateMachine) error {
+	sum := newChecksum()
+	content := io.TeeReader(bufio.NewReaderSize(io.NewSectionReader(r, 0, size-checksumSize), 64<<10), sum)
+	if err := readSessions(content, size, table); err != nil {
 		return err
 	}
 	if err := machine.Restore(content); err != nil {

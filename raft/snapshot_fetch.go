@@ -74,15 +74,16 @@ func (f *snapshotFetch) finish(err error) {
 	n := f.node
 	now := n.lock()
 	defer n.flushAndUnlock(now, nil)
-	n.snapshots.fetching = false
+	n.snapshots.fetching, n.snapshots.lastError = false, nil
 	switch {
 	case n.closed:
 	case errors.Is(err, errSaveSnapshot):
 		n.fail(err)
 	case err != nil:
-		level := slog.LevelWarn
-		if errors.Is(err, errNotNeeded) {
-			level = slog.LevelInfo
+		level := slog.LevelInfo
+		if !errors.Is(err, errNotNeeded) {
+			level = slog.LevelWarn
+			n.snapshots.lastError, n.snapshots.lastWanted = err, f.info.Index
 		}
 		n.log(level, "snapshot not copied", slog.String("from", f.source), slog.Uint64("index", f.info.Index), slog.Any("error", err))
 		n.core.SnapshotFailed(now)
@@ -181,7 +182,7 @@ func (f *snapshotFetch) requestPiece(ctx context.Context, offset uint64) (snapsh
 			return snapshotPiece{}, err
 		}
 		limited, cancel := context.WithTimeout(ctx, n.config.Election)
-		response, err := n.call(limited, f.source, &request{op: opSnapshot, index: f.info.Index, term: f.info.Term, offset: offset})
+		response, err := n.requests.call(limited, n.target(f.source), &request{op: opSnapshot, index: f.info.Index, term: f.info.Term, offset: offset})
 		cancel()
 		answered := err == nil || errors.As(err, new(*remoteError))
 		if answered {
@@ -293,7 +294,7 @@ func (n *Node) installSnapshot(info SnapshotInfo) {
 		n.fail(fmt.Errorf("raft: restoring a snapshot from the leader: %w", err))
 		return
 	}
-	n.applier.index, n.applier.term = info.Index, info.Term
+	n.applier.index = info.Index
 	n.core.SnapshotInstalled(now, info)
 	n.unapplied, n.unappliedIndex = 0, info.Index
 	n.log(slog.LevelInfo, "snapshot restored", slog.Uint64("index", info.Index))

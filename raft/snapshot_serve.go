@@ -28,8 +28,10 @@ const (
 // snapshotTransfers are the snapshots that a node copies from another node or to other
 // nodes. Node.mu guards all fields.
 type snapshotTransfers struct {
-	fetching bool
-	open     []*openSnapshot // in the order of their last use
+	fetching   bool
+	lastError  error           // of the last copy from another node
+	lastWanted uint64          // the index of that snapshot
+	open       []*openSnapshot // in the order of their last use
 }
 
 // An openSnapshot is a snapshot that followers read. It stays open when the node takes a

@@ -8,7 +8,9 @@ import "io"
 //
 // The methods are never called concurrently. Only the function that Snapshot returns runs
 // at the same time as Apply. After a restart, the node calls Restore with the newest
-// snapshot, and then Apply with the commands since then.
+// snapshot, and then Apply with the commands since then. Before the first snapshot, it calls
+// Apply with all commands and does not call Restore. So a machine must be empty at Start,
+// unless it is a DurableStateMachine.
 type StateMachine interface {
 	// Apply applies the commands in order, and may set the Result of each. If it returns
 	// an error, the node stops, because its state may differ from that of the other
@@ -36,4 +38,6 @@ type Command struct {
 	// Session, and writes them into snapshots, so they should be small: see
 	// MaxSessionBytes.
 	Result []byte
+	// InSession is true for a command of a Session. See DurableStateMachine.
+	InSession bool
 }

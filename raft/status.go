@@ -1,11 +1,13 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
 	"slices"
 
+	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/raft/core"
 )
 
@@ -81,6 +83,10 @@ type Status struct {
 	// NoLeaderReason tells an operator why there is no leader, and what to do. It is empty
 	// if there is a leader, or if the node does not know the reason.
 	NoLeaderReason string
+	// BehindReason tells an operator why the node does not keep up with its group: its
+	// Storage or StateMachine has let work wait for three election timeouts, it needs a
+	// snapshot, or its leader is silent. It is empty otherwise.
+	BehindReason string
 
 	First   uint64 // index of the first entry in memory
 	Last    uint64 // index of the last entry in the log
@@ -102,14 +108,15 @@ type Status struct {
 	Failure error
 }
 
-// explainNoLeader adds to an error why there is no leader, if the node knows it.
-func (n *Node) explainNoLeader(err error) error {
+// explainWait returns the error of ctx, which has ended, with the reason why the caller had to
+// wait. If the node knows of no fault, the reason is waitingFor.
+func (n *Node) explainWait(ctx context.Context, waitingFor string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if reason := n.noLeaderReason(); reason != "" {
-		return fmt.Errorf("%w: no leader, because %s", err, reason)
+		return fmt.Errorf("%w: no leader, because %s", contexterror.Of(ctx), reason)
 	}
-	return err
+	return fmt.Errorf("%w: %s", contexterror.Of(ctx), cmp.Or(n.watchdog.behindReason(), waitingFor))
 }
 
 // noLeaderReason returns Status.NoLeaderReason. The caller holds mu.
@@ -138,7 +145,7 @@ func (n *Node) Status() Status {
 	c := n.core
 	s := Status{
 		Node: n.name, Group: n.config.Group, Role: Role(c.Role().String()), Term: c.Term(), Leader: c.Leader(),
-		Missing: slices.Clone(c.MissingVoters()), NoLeaderReason: n.noLeaderReason(),
+		Missing: slices.Clone(c.MissingVoters()), NoLeaderReason: n.noLeaderReason(), BehindReason: n.watchdog.behindReason(),
 		First: c.FirstIndex(), Last: c.LastIndex(), Commit: c.CommitIndex(), Applied: n.applier.index,
 		Uncommitted: n.uncommitted, Unapplied: n.unapplied,
 		Membership: c.Membership().Clone(), Failure: n.failure,

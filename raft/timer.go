@@ -2,9 +2,12 @@ package raft
 
 import (
 	"container/heap"
+	"context"
 	"math"
 	"sync"
 	"time"
+
+	"github.com/parley-go/parley/internal/contexterror"
 )
 
 // timers calls Node.tick for all nodes of a host, with one goroutine and one time.Timer.
@@ -170,4 +173,16 @@ func (h *timerHeap) Pop() any {
 	*h = (*h)[:last]
 	item.node.heapIndex = -1
 	return item
+}
+
+// sleep waits for d, or returns the error of ctx.
+func sleep(ctx context.Context, d time.Duration) error {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return nil
+	case <-ctx.Done():
+		return contexterror.Of(ctx)
+	}
 }

@@ -2,9 +2,9 @@ package raft
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/raft/core"
@@ -14,12 +14,10 @@ import (
 // election timeout, calls of Propose wait. If the voter does not take over, the old
 // leader continues, and the error says so.
 //
-// If to is empty, this node gives the leadership to the connected voter that has the most
-// entries. If it is not the leader, it does nothing and returns nil. So this is what to
-// do before Close, for example after SIGTERM:
-//
-//	_ = node.TransferLeadership(ctx, "") // if it fails, the other nodes elect a leader
-//	_ = node.Close()
+// If to is empty, this node gives the leadership to a voter that keeps up. Groups on the same
+// nodes choose different voters. The node then waits until it has answered the commands that
+// it had accepted, at most for four election timeouts. If it is not the leader, it does
+// nothing and returns nil. To stop a node, use Shutdown.
 //
 // With a name, call it on any node. The errors are ErrMembership if there is no such
 // voter, ErrBusy if another change is in progress, ErrClosed, ErrFailed, ErrRemoved, and
@@ -32,54 +30,33 @@ func (n *Node) TransferLeadership(ctx context.Context, to string) error {
 	if !n.isLeader.Load() {
 		return nil
 	}
-	err := n.transferAsLeader(ctx, "")
-	if errors.Is(err, ErrNotLeader) {
-		return nil
+	if err := n.handover.resign(ctx); err != nil {
+		return err
 	}
-	return err
+	limited, cancel := context.WithTimeout(ctx, requestTimeout*n.config.Election)
+	defer cancel()
+	_ = n.handover.waitForAnswers(limited, min(n.config.Heartbeat, DefaultHeartbeat)) // the transfer has succeeded
+	return nil
 }
 
-// transferAsLeader makes another voter the leader. If to is empty, it chooses one.
+// transferAsLeader makes another voter the leader.
 func (n *Node) transferAsLeader(ctx context.Context, to string) error {
-	chosen := to
-	err := n.startLeaderOperation(func(now time.Duration) error {
-		if to == "" {
-			chosen = n.bestSuccessor(now)
-		}
-		if chosen == "" {
-			return fmt.Errorf("%w: no other voter is connected", ErrMembership)
-		}
-		return n.core.TransferLeadership(now, chosen)
-	})
+	err := n.startLeaderOperation(func(now time.Duration) error { return n.core.TransferLeadership(now, to) })
 	if err != nil {
 		return err
 	}
 	return n.waitUntil(ctx, func() (bool, error) {
 		c := n.core
 		switch {
-		case c.Leader() == chosen:
+		case c.Leader() == to:
 			return true, nil
 		case c.Role() == core.Leader && c.Transferee() == "":
-			return true, fmt.Errorf("raft: %s did not take over within an election timeout", chosen)
-		case to == "":
-			return c.Role() != core.Leader, nil
+			return true, errNoTakeover(to)
 		case c.Role() != core.Leader && c.Leader() != "":
 			return true, fmt.Errorf("raft: %s became the leader instead of %s", c.Leader(), to)
 		}
 		return false, nil
 	})
-}
-
-// bestSuccessor returns the connected voter with the most entries, or an empty string.
-// The caller holds mu.
-func (n *Node) bestSuccessor(now time.Duration) (name string) {
-	match := uint64(0)
-	for _, p := range n.core.Peers() {
-		if p.Match > match && now-p.LastReply <= n.config.Election && n.core.Membership().IsVoter(p.ID) {
-			name, match = p.ID, p.Match
-		}
-	}
-	return name
 }
 
 // replaceSlowLeader makes another voter the leader if the followers save entries faster
@@ -92,10 +69,11 @@ func (n *Node) replaceSlowLeader(now time.Duration) bool {
 	if n.core.CommitIndex() <= n.core.SavedIndex() {
 		return false
 	}
-	to := n.bestSuccessor(now)
-	if to == "" || n.core.TransferLeadership(now, to) != nil {
+	voters := n.handover.successors(now)
+	i := slices.IndexFunc(voters, func(p core.PeerStatus) bool { return p.Match >= n.core.CommitIndex() })
+	if i < 0 || n.core.TransferLeadership(now, voters[i].ID) != nil {
 		return false
 	}
-	n.log(slog.LevelWarn, "the storage is slow, so another node takes over", slog.String("leader", to))
+	n.log(slog.LevelWarn, "the storage is slow, so another node takes over", slog.String("leader", voters[i].ID))
 	return true
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -94,6 +95,11 @@ type termWaiters struct {
 	term    uint64
 	waiters []*waiter
 	head    int
+}
+
+// hasCallers reports whether a caller is still waiting.
+func (t termWaiters) hasCallers() bool {
+	return slices.ContainsFunc(t.waiters[t.head:], func(w *waiter) bool { return w.state.Load() != waiterAbandoned })
 }
 
 // addWaiters adds the waiters of entries that were just proposed. The caller holds mu.

@@ -12,6 +12,9 @@ func (c *Core) Term() uint64 { return c.term }
 // know it.
 func (c *Core) Leader() string { return c.leader }
 
+// LastContact returns the time of the latest message from a leader.
+func (c *Core) LastContact() time.Duration { return c.lastContact }
+
 // CommitIndex returns the index of the last entry that this node knows to be committed.
 // The driver applies the entries up to this index.
 func (c *Core) CommitIndex() uint64 { return c.commitIndex }

@@ -151,12 +151,19 @@ func (t *Table) Begin(e *Command) (state State, result []byte) {
 // Finish stores the result of a pending command. It does nothing if the session was
 // dropped, or if the client does not need the result any more.
 func (t *Table) Finish(id, seq uint64, result []byte) {
+	t.finish(id, commandResult{seq: seq, result: result})
+}
+
+// FinishDropped is like Finish, for a command whose result is lost.
+func (t *Table) FinishDropped(id, seq uint64) { t.finish(id, commandResult{seq: seq, dropped: true}) }
+
+func (t *Table) finish(id uint64, r commandResult) {
 	s := t.sessions[id]
 	if s == nil {
 		return
 	}
-	if i, found := s.find(seq); found {
-		s.results[i] = commandResult{seq: seq, result: result}
+	if i, found := s.find(r.seq); found {
+		s.results[i] = r
 		s.limitResults()
 	}
 }

@@ -1,0 +1,37 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+)
+
+// Shutdown stops the node without failing a command. Call it after SIGTERM, when your service
+// has stopped taking requests. A leader first hands over to another voter, if one is running.
+// Then new commands and reads on this node get ErrClosed, while other nodes and clients turn to
+// the next leader. When the running ones have their results, Shutdown calls Close.
+//
+// Give ctx a deadline of several election timeouts, because commands wait if the group has no
+// majority. If ctx ends first, Shutdown closes the node and returns the error of ctx.
+func (n *Node) Shutdown(ctx context.Context) error {
+	return errors.Join(n.handover.drain(ctx), n.Close())
+}
+
+// Shutdown calls Node.Shutdown for all nodes at the same time, and closes the host. The groups
+// that it leads are spread over the other hosts.
+func (h *Host) Shutdown(ctx context.Context) error {
+	nodes := slices.Collect(h.Nodes())
+	errs := make([]error, len(nodes))
+	var all sync.WaitGroup
+	for i, n := range nodes {
+		all.Go(func() {
+			if err := n.Shutdown(ctx); err != nil {
+				errs[i] = fmt.Errorf("group %q: %w", n.config.Group, err)
+			}
+		})
+	}
+	all.Wait()
+	return errors.Join(append(errs, h.Close())...)
+}
