@@ -26,20 +26,20 @@ func NewAddresses(seeds map[string]string) *Addresses {
 }
 
 // Resolve returns the address of a node. It has the form that the Config of
-// transport/tcp wants. For a failed seed, it chooses at random between the last known address
-// and the one given to NewAddresses, so that repeated attempts try both.
+// transport/tcp wants. For a seed that does not answer, it chooses at random between the last
+// known address and the one given to NewAddresses, so that repeated attempts try both.
 func (a *Addresses) Resolve(name string) (string, error) {
 	a.mu.Lock()
 	cluster := a.cluster
 	a.mu.Unlock()
 	var learned string
-	member := false
+	answers := false
 	if cluster != nil {
-		learned, member = cluster.addressOf(name)
+		learned, answers = cluster.addressOf(name)
 	}
 	first, isSeed := a.seeds[name]
 	switch {
-	case learned != "" && (member || !isSeed || rng.Uint64()%2 == 0):
+	case learned != "" && (answers || !isSeed || rng.Uint64()%2 == 0):
 		return learned, nil
 	case isSeed:
 		return first, nil

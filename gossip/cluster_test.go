@@ -445,3 +445,21 @@ func TestCloseInsideEvents(t *testing.T) {
 	}
 	require.True(t, errors.Is(cluster.Status().Err, gossip.ErrClosed))
 }
+
+func TestAddressMustNameAHost(t *testing.T) {
+	for _, address := range []string{":7946", "0.0.0.0:7946", "[::]:7946"} {
+		_, err := gossip.Start(gossip.Config{Addresses: gossip.NewAddresses(nil), Address: address})
+		require.ErrorContains(t, err, fmt.Sprintf("Config.Address is %q", address))
+	}
+}
+
+func TestShortestIntervalAndSeedsOfAddresses(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		configure := func(c *gossip.Config) {
+			c.Interval, c.Seeds, c.Address = time.Millisecond, nil, "here"
+			c.Addresses = gossip.NewAddresses(map[string]string{"a": "there"})
+		}
+		join(w.T(), w.Join("a"), configure)
+		waitFor(w.T(), join(w.T(), w.Join("b"), configure), gossip.Joined, "a")
+	})
+}

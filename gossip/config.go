@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"time"
 
 	"github.com/parley-go/parley/internal/validate"
@@ -43,14 +44,14 @@ type Config struct {
 	// Seeds are names of nodes that this node contacts to find the cluster. Give
 	// all nodes the same list of two to five. Seeds may be down, may start later,
 	// and may include this node. A node that is the only seed, or has none, starts
-	// a cluster of its own.
+	// a cluster of its own. Without Seeds, it still contacts those of Addresses.
 	Seeds []string
 
 	// Addresses learns the addresses of all members. Give the same Addresses to
 	// the transport: see its Example. Leave it out if the transport needs names only.
 	Addresses *Addresses
 	// Address is where other nodes reach this node: at most MaxAddress bytes.
-	// Required with Addresses.
+	// Required with Addresses, and then it must name a host, unlike ":7946" or "[::]:7946".
 	Address string
 	// Values are the first values of this node: see Cluster.Set.
 	Values map[string]string
@@ -60,8 +61,8 @@ type Config struct {
 	// them. Use the same Interval on all nodes.
 	Interval time.Duration
 	// ReplyTimeout is how long a node waits for an answer before it asks others to
-	// confirm: default half of Interval, at least 1 ms. It should be at least four
-	// times the longest round trip.
+	// confirm: default half of Interval, at least 1 ms. It should be more than
+	// the longest round trip.
 	ReplyTimeout time.Duration
 	// RefuteTimeout is how long a suspected member has to refute the suspicion before it
 	// counts as failed: default twice Interval, at least 1 ms.
@@ -77,6 +78,12 @@ type Config struct {
 	// Logger gets what happens to members: Info, and Warn for failures. Default:
 	// none.
 	Logger *slog.Logger
+
+	// MinMembers is how many members, itself included, this node must have seen together
+	// before it is ready and can have a quorum: default 0, at most MaxMembers. Seeds that all
+	// restart at once look like a new cluster for a few seconds. To rule that out, set
+	// it above the number of seeds.
+	MinMembers int
 }
 
 // Errors, to be matched with errors.Is.
@@ -94,8 +101,8 @@ var (
 // invalid field.
 func (c Config) withDefaults() (Config, error) {
 	c.Interval = cmp.Or(c.Interval, DefaultInterval)
-	c.ReplyTimeout = cmp.Or(c.ReplyTimeout, c.Interval/2)
-	c.RefuteTimeout = cmp.Or(c.RefuteTimeout, 2*c.Interval)
+	c.ReplyTimeout = cmp.Or(c.ReplyTimeout, max(c.Interval/2, time.Millisecond))
+	c.RefuteTimeout = cmp.Or(c.RefuteTimeout, max(2*c.Interval, time.Millisecond))
 	c.ForgetAfter = cmp.Or(c.ForgetAfter, max(DefaultForgetAfter, 100*c.Interval))
 	c.Service = cmp.Or(c.Service, DefaultService)
 	if c.Logger == nil {
@@ -105,6 +112,8 @@ func (c Config) withDefaults() (Config, error) {
 	check.Field(c.Transport != nil, "Transport", "nil", "set")
 	check.Field(len(c.Address) <= MaxAddress, "Address", fmt.Sprintf("%d bytes long", len(c.Address)), fmt.Sprintf("at most %d", MaxAddress))
 	check.Field(c.Addresses == nil || c.Address != "", "Address", "empty", "set if Addresses is")
+	check.Field(c.Addresses == nil || !lacksHost(c.Address), "Address", fmt.Sprintf("%q", c.Address), "the IP address or name at which other machines reach this one")
+	check.Field(c.MinMembers >= 0 && c.MinMembers <= MaxMembers, "MinMembers", c.MinMembers, fmt.Sprintf("from 0 to %d", MaxMembers))
 	for i, seed := range c.Seeds {
 		check.Field(transport.CheckName("node", seed) == nil, fmt.Sprintf("Seeds[%d]", i), fmt.Sprintf("%q", seed), fmt.Sprintf("1 to %d bytes long", transport.MaxName))
 	}
@@ -114,6 +123,12 @@ func (c Config) withDefaults() (Config, error) {
 	check.Field(c.ForgetAfter >= 100*c.Interval, "ForgetAfter", c.ForgetAfter, "at least 100 times Interval")
 	check.Field(transport.CheckName("service", c.Service) == nil, "Service", fmt.Sprintf("%q", c.Service), fmt.Sprintf("1 to %d bytes long", transport.MaxName))
 	return c, errors.Join(check.Err(), checkValues(c.Values))
+}
+
+// lacksHost reports whether every machine that dials the address would reach itself.
+func lacksHost(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	return err == nil && (host == "" || net.ParseIP(host).IsUnspecified())
 }
 
 // checkValues returns an error if a member cannot have these values.

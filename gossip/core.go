@@ -37,9 +37,12 @@ type core struct {
 	refused      map[string]noticeKind // nodes whose messages were ignored, and why
 	updateListID uint64                // number of calls of updatesFor
 
-	agreedSize  int           // of the cluster, as last agreed, for hasQuorum
-	liveMembers int           // members when the size was last looked at
-	steadySince time.Duration // when liveMembers last changed
+	agreedSize int // of the cluster, as last agreed, for hasQuorum
+	size       sizeState
+	mostPeers  int // the largest number of other members so far
+
+	outdated   bool          // this node was alone, and may have unconfirmed peers
+	returnedAt time.Duration // when it got a message again
 
 	now           time.Duration
 	wake          time.Duration // when tick must be called
@@ -58,13 +61,15 @@ type core struct {
 
 // settings are the parts of Config that the protocol needs.
 type settings struct {
-	name        string
-	cluster     uint32
-	seeds       []string // without this node
-	started     int64
-	incarnation uint64
-	address     string
-	values      map[string]string
+	name          string
+	cluster       uint32
+	seeds         []string // without this node
+	optionalSeeds bool     // the node is ready without an answer of the seeds
+	minMembers    int
+	started       int64
+	incarnation   uint64
+	address       string
+	values        map[string]string
 
 	interval, replyTimeout, refuteTimeout, forgetAfter time.Duration
 	seed                                               uint64
@@ -74,7 +79,7 @@ type settings struct {
 func (s *settings) exchangeInterval() time.Duration { return s.interval / 5 }  // between exchanges while views differ
 func (s *settings) contactInterval() time.Duration  { return 5 * s.interval }  // between pings to members that have failed
 func (s *settings) maxUpdateAge() time.Duration     { return 3 * s.interval }  // for how long a change is sent along with pings and acks
-func (s *settings) settleTime() time.Duration       { return 30 * s.interval } // how long a smaller cluster must be stable to change agreedSize
+func (s *settings) settleTime() time.Duration       { return 30 * s.interval } // how long a failed member counts for agreedSize, unless it is replaced
 
 // An outgoing message is on its way to the node with that name.
 type outgoing struct {
@@ -104,7 +109,7 @@ func newCore(s settings, now time.Duration) *core {
 		settings: s, random: rand.New(draw.NewStream(s.seed, s.name)),
 		peers: map[string]*peer{}, refused: map[string]noticeKind{},
 		now: now, wake: now, lastMessageAt: now, silentSince: now, nextContact: now, nextExchange: now,
-		ready: len(s.seeds) == 0, steadySince: now,
+		ready: len(s.seeds) == 0 || s.optionalSeeds, size: sizeState{quorumAt: now},
 	}
 	c.self = newPeer(s.name, now)
 	c.sorted = []*peer{c.self}
@@ -141,6 +146,7 @@ func (c *core) step(now time.Duration, from string, m *message) {
 		c.handleOtherCluster(from, m)
 		return
 	}
+	c.checkOwnView(m.digest)
 	c.lastMessageAt, c.silentSince = now, now
 	c.setIsolated(false)
 	for i := range m.entries {
@@ -149,6 +155,8 @@ func (c *core) step(now time.Duration, from string, m *message) {
 	p := c.peers[from]
 	if p != nil {
 		p.lastMessageAt, p.silent, p.digest = now, false, m.digest
+		p.awaited, p.unconfirmed = false, false
+		c.learnAddress(p, m.entries)
 	}
 	if m.digest != c.digest {
 		c.viewsDifferUntil = now + c.interval
@@ -156,9 +164,15 @@ func (c *core) step(now time.Duration, from string, m *message) {
 	if m.digest == c.digest || m.last {
 		c.markReady(m.agreedSize)
 	}
+	if p != nil && p.state == alive && m.digest == c.digest {
+		c.compareSize(p, int(m.agreedSize))
+	}
 	switch m.kind {
 	case ping:
 		c.send(from, &message{kind: ack, seq: m.seq, entries: c.updatesFor(p)})
+		if p != nil && p.failed {
+			c.pullFrom(from, m) // the pull shows a node that returns which members are gone
+		}
 	case ack:
 		c.handleAck(from, m)
 	case pingReq:
@@ -235,7 +249,7 @@ func (c *core) schedule() {
 }
 
 func (c *core) send(to string, m *message) {
-	m.cluster, m.digest, m.agreedSize = c.cluster, c.digest, uint64(max(c.agreedSize, 0))
+	m.cluster, m.digest, m.agreedSize = c.cluster, c.digest, uint64(min(max(c.agreedSize, 0), MaxMembers))
 	c.out = append(c.out, outgoing{to, m})
 }
 
@@ -243,6 +257,9 @@ func (c *core) send(to string, m *message) {
 func (c *core) ping(p *peer) uint64 {
 	c.seq++
 	c.send(p.name, &message{kind: ping, seq: c.seq, entries: c.updatesFor(p)})
+	if !p.awaited {
+		p.awaited, p.awaitedSince = true, c.now
+	}
 	return c.seq
 }
 

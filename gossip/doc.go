@@ -57,7 +57,7 @@
 //
 // # Settings
 //
-// Three settings matter. [Config.ReplyTimeout] must be well above the round trip
+// Three settings matter. [Config.ReplyTimeout] should be above the round trip
 // between the most distant nodes. [Config.Interval] trades traffic for speed: all
 // nodes should have the same. [Config.RefuteTimeout] is the time that a suspected node
 // has to object: longer means fewer false alarms and later reports of real failures.
@@ -71,6 +71,8 @@
 //     all of them as failed, and its [Status].Isolated is true.
 //   - The cluster is split: each side reports the other as failed, and
 //     [Cluster.HasQuorum] is true on the larger side only.
+//   - Most nodes were stopped at once without Leave: HasQuorum is false, because
+//     [Status].Size still counts them. Call [Cluster.ResetQuorum].
 //
 // Observers follow Rapid (Suresh et al., USENIX ATC 2018), and refutation follows SWIM
 // (Das et al., DSN 2002). The program bench/gossip repeats the experiment of Lifeguard

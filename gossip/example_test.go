@@ -67,7 +67,7 @@ func ExampleAddresses() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		address = node.Addr().String()
+		address = node.Addr().String() // if you listen on ":7946", use the IP address of the machine
 		cluster, err = gossip.Start(gossip.Config{
 			Transport: node, Addresses: addresses, Address: address,
 			Seeds: []string{"node-0"},

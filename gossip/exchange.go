@@ -1,9 +1,6 @@
 package gossip
 
-import (
-	"slices"
-	"time"
-)
+import "slices"
 
 // updatesFor returns what a ping or an ack tells a peer: what the two have to know about each
 // other, and the latest changes, as many as fit into one packet. to is nil if the receiver is
@@ -21,8 +18,8 @@ func (c *core) updatesFor(to *peer) (entries []entry) {
 	if to != nil && to.state != alive && to.incarnation > 0 {
 		add(to) // the peer must learn that it is not considered alive, to refute that
 	}
-	if to == nil || to.digest != c.digest {
-		add(c.self)
+	if to == nil || to.digest != c.digest || to.awaited || to.state != alive {
+		add(c.self) // a peer that does not answer may have restarted, and needs the address
 	}
 	for i, p := range slices.Backward(c.recent) {
 		if c.now-p.changedAt > c.maxUpdateAge() {
@@ -59,39 +56,6 @@ func (c *core) pingOneOf(peers []*peer) {
 	}
 }
 
-// contactMissing pings a member that has failed, or a seed that is not a member, so that
-// the parts of a cluster find each other after a partition of any length.
-func (c *core) contactMissing() {
-	if c.now < c.nextContact {
-		return
-	}
-	c.nextContact = c.now + c.contactInterval()/2 + time.Duration(c.random.Int64N(int64(c.contactInterval()))) // nodes take turns
-	if len(c.rings[0]) == 0 {
-		c.nextContact = c.now + c.exchangeInterval()
-	}
-	if c.self.state == left {
-		return
-	}
-	c.forget(func(p *peer) bool { return c.now-p.removedAt >= c.forgetAfter })
-	var failed, seeds []*peer
-	for _, p := range c.sorted {
-		if p.failed && p.state == suspect {
-			failed = append(failed, p)
-		}
-	}
-	for _, name := range c.seeds {
-		if p := c.peers[name]; p == nil {
-			seeds = append(seeds, newPeer(name, c.now))
-		} else if !p.isMember() {
-			seeds = append(seeds, p)
-		}
-	}
-	if len(seeds) > 0 && (len(failed) == 0 || c.random.IntN(2) == 0) {
-		failed = seeds
-	}
-	c.pingOneOf(failed)
-}
-
 // pullFrom asks a peer whose view differs for what is missing here.
 func (c *core) pullFrom(from string, m *message) {
 	if m.digest == c.digest || c.now-c.lastPullAt < c.exchangeInterval()*9/10 {
@@ -126,6 +90,10 @@ func (c *core) handlePull(from string, m *message) {
 			known = known[1:]
 		}
 		listed := len(known) > 0 && known[0].name == p.name
+		if p.unconfirmed = p.unconfirmed && !listed; p.unconfirmed && p.state == alive {
+			c.confirm(p)
+			continue
+		}
 		if !listed && p.state != alive || listed && !p.newerThan(&entry{incarnation: known[0].incarnation}) {
 			continue
 		}

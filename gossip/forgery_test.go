@@ -42,9 +42,9 @@ func TestMemberCannotAnswerForAnother(t *testing.T) {
 	p := &probe{target: c.peers["n004"], incarnation: c.peers["n004"].incarnation}
 	c.probes = []*probe{p}
 	c.startRound(p)
-	vote := &message{kind: pingReqReply, seq: p.seq, about: "n004"}
+	vote := &message{kind: pingReqReply, seq: p.rounds[0].seq, about: "n004"}
 	for _, from := range []string{"n001", "n001", "n001", "not a member"} {
-		c.step(c.now, from, &message{kind: ack, seq: p.seq})
+		c.step(c.now, from, &message{kind: ack, seq: p.rounds[0].seq})
 		c.step(c.now, from, vote)
 	}
 	require.False(t, p.acked)

@@ -12,8 +12,20 @@ type probe struct {
 	incarnation uint64 // of the target when the probe began
 	acked       bool
 	deadline    time.Duration
+	rounds      []probeRound // oldest first
+}
 
-	// The current round. There is none while observers is nil.
+// maxOpenRounds is the number of rounds for which late answers still count. Over a long link,
+// every answer comes after the next round has begun.
+const maxOpenRounds = 32
+
+// appendRound appends a round, and drops the oldest one beyond maxOpenRounds.
+func appendRound[R probeRound | pingAttempt](rounds []R, r R) []R {
+	return append(rounds[max(0, len(rounds)+1-maxOpenRounds):], r)
+}
+
+// A probeRound is one question to the observers of a member.
+type probeRound struct {
 	seq       uint64
 	askedAt   time.Duration
 	observers []*peer
@@ -65,34 +77,38 @@ func (c *core) checkProbes() {
 
 // startRound asks the observers of the target whether they can reach it.
 func (c *core) startRound(p *probe) {
-	p.seq, p.askedAt, p.deadline = c.ping(p.target), c.now, c.now+c.replyTimeout
-	p.observers = c.observers(p.target)
-	p.replies = make([]reply, len(p.observers))
-	for _, observer := range p.observers {
-		c.send(observer.name, &message{kind: pingReq, seq: p.seq, about: p.target.name})
+	r := probeRound{seq: c.ping(p.target), askedAt: c.now, observers: c.observers(p.target)}
+	r.replies = make([]reply, len(r.observers))
+	p.rounds, p.deadline = appendRound(p.rounds, r), c.now+c.replyTimeout
+	for _, observer := range r.observers {
+		c.send(observer.name, &message{kind: pingReq, seq: r.seq, about: p.target.name})
 	}
 }
 
-// finishRound ends a round. It suspects the target if a majority of this node and the
-// observers could not reach it. A missing reply is not a vote: the observer may be the
-// one with the problem, or this node. finishRound reports whether the probe is over.
+// finishRound looks for a result, beginning with the latest round. It suspects the target if a
+// majority of this node and the observers of one round could not reach it. A missing reply is
+// not a vote: the observer may be the one with the problem, or this node. finishRound reports
+// whether the probe is over.
 func (c *core) finishRound(p *probe) bool {
-	unreached, anyReached := 1, false
-	for i, observer := range p.observers {
-		switch {
-		case p.replies[i] == notReached:
-			unreached++
-		case p.replies[i] == reached:
-			anyReached = true
-		case observer.lastMessageAt < p.askedAt:
-			observer.silent = true
+	for _, r := range slices.Backward(p.rounds) {
+		unreached := 1
+		for i, observer := range r.observers {
+			if r.replies[i] == notReached {
+				unreached++
+			}
+			if observer.lastMessageAt < r.askedAt {
+				observer.silent = true
+			}
+		}
+		if unreached >= 2 && 2*unreached > len(r.observers)+1 {
+			c.set(p.target, &entry{name: p.target.name, incarnation: p.incarnation, state: suspect})
+			return true
+		}
+		if slices.Contains(r.replies, reached) {
+			return true
 		}
 	}
-	if unreached >= 2 && 2*unreached > len(p.observers)+1 {
-		c.set(p.target, &entry{name: p.target.name, incarnation: p.incarnation, state: suspect})
-		return true
-	}
-	return anyReached
+	return false
 }
 
 // handleAck handles the answer to a ping. Probes, indirect probes and the ping round may wait
@@ -112,16 +128,19 @@ func (c *core) handleAck(from string, m *message) {
 	c.pullFrom(from, m)
 }
 
-// handlePingReqReply records what an observer says, if it is about the current round.
+// handlePingReqReply records what an observer says in one of the open rounds.
 func (c *core) handlePingReqReply(from string, m *message) {
 	for _, p := range c.probes {
-		i := slices.IndexFunc(p.observers, func(observer *peer) bool { return observer.name == from })
-		if i < 0 || p.target.name != m.about || p.seq != m.seq {
-			continue
-		}
-		p.replies[i] = notReached
-		if m.reached {
-			p.replies[i] = reached
+		for _, r := range p.rounds {
+			if p.target.name != m.about || r.seq != m.seq {
+				continue
+			}
+			if i := slices.Index(r.observers, c.peers[from]); i >= 0 {
+				r.replies[i] = notReached
+				if m.reached {
+					r.replies[i] = reached
+				}
+			}
 		}
 	}
 }

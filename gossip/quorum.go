@@ -1,29 +1,112 @@
 package gossip
 
-// The size of the cluster is the number of members when it was last stable, plus those that
-// joined since, less those that left. Members send it to each other, so that a node that joins
-// the smaller part of a split cluster does not mistake that part for the whole cluster.
+import (
+	"slices"
+	"time"
+)
+
+// The size of the cluster grows with every join and shrinks with every Leave. Failed members
+// keep counting, because they may be the other side of a partition. The size drops to the
+// largest recent number of members when a census shows that this node still reaches a
+// majority. So a failed member stops counting when a new one has replaced it, or after
+// settleTime, but never on the smaller side of a partition.
+//
+// Members send the size to each other, so that a node that joins the smaller side does not
+// mistake that side for the whole cluster.
+
+// sizeState is what a node needs to keep core.agreedSize right.
+type sizeState struct {
+	peaks     []memberCount // within settleTime; each one is later and lower than the one before
+	census    []*peer       // the neighbours that were pinged at censusAt; nil if there is no census
+	censusAt  time.Duration
+	quorumAt  time.Duration // when this node last had a quorum
+	inherited bool          // an older member has told its size
+}
+
+type memberCount struct {
+	members int
+	at      time.Duration
+}
+
+// recordMembers returns the largest number of members within the window.
+func (s *sizeState) recordMembers(latest memberCount, window time.Duration) (peak int) {
+	s.peaks = slices.DeleteFunc(s.peaks, func(old memberCount) bool {
+		return old.members <= latest.members || latest.at-old.at >= window
+	})
+	s.peaks = append(s.peaks, latest)
+	return s.peaks[0].members
+}
+
+func (c *core) liveMembers() int { return len(c.rings[0]) + 1 }
 
 // markReady notes that this node has the complete member list of another node.
 func (c *core) markReady(size uint64) {
 	if !c.ready {
 		c.ready, c.changed = true, true
-		c.agreedSize = int(size)
+		c.agreedSize, c.size.quorumAt = int(size), c.now
 	}
 }
 
-// agreeOnSize makes the present number of members the size of the cluster: at once if
-// it has grown, and otherwise if it is a majority that has not changed for a while.
+// agreeOnSize adapts the size of the cluster to its members.
 func (c *core) agreeOnSize() {
-	if live := len(c.rings[0]) + 1; live != c.liveMembers {
-		c.liveMembers, c.steadySince = live, c.now
+	s, live := &c.size, c.liveMembers()
+	peak := s.recordMembers(memberCount{live, c.now}, c.settleTime())
+	if c.hasQuorum() {
+		s.quorumAt = c.now
 	}
-	if c.liveMembers > c.agreedSize || c.hasQuorum() && c.now-c.steadySince >= c.settleTime() {
-		c.agreedSize = c.liveMembers
+	if live > c.agreedSize || c.now-s.quorumAt >= c.forgetAfter {
+		c.agreedSize = live
+	}
+	switch {
+	case c.agreedSize <= peak || !c.hasQuorum():
+		s.census = nil
+	case c.censusShowsMajority():
+		c.agreedSize, s.census = peak, nil
+	case s.census == nil || c.now-s.censusAt >= c.interval:
+		s.census, s.censusAt = c.neighbours(skipNone), c.now
+		for _, p := range s.census {
+			c.ping(p)
+		}
 	}
 }
+
+// censusShowsMajority reports whether enough neighbours have answered. In a large cluster they
+// are a sample of the members, and two thirds of them must answer.
+func (c *core) censusShowsMajority() bool {
+	asked, others, answered := len(c.size.census), len(c.rings[0]), 0
+	for _, p := range c.size.census {
+		if p.lastMessageAt > c.size.censusAt {
+			answered++
+		}
+	}
+	if asked == 0 || asked < others && 3*answered < 2*asked {
+		return false
+	}
+	return 2*(1+others*answered/asked) > c.agreedSize
+}
+
+// compareSize handles the size of a member that has the same view as this node.
+func (c *core) compareSize(p *peer, size int) {
+	older := c.started-p.started > c.contactInterval().Milliseconds()
+	switch live := c.liveMembers(); {
+	case older && !c.size.inherited:
+		// A seed that restarts may be ready before it hears of the cluster.
+		c.agreedSize, c.size.inherited = max(c.agreedSize, size), true
+	case !older && c.now-p.knownSince < c.settleTime()/2:
+		// The member may be such a seed.
+	case 2*live <= c.agreedSize && 2*live > size:
+		// This node has counted joins while it was cut off, and is back with the majority.
+		c.agreedSize = max(size, live)
+	}
+}
+
+// resetSize makes the present members the whole cluster.
+func (c *core) resetSize() { c.agreedSize, c.size.inherited = c.liveMembers(), true }
 
 // hasQuorum reports whether this node sees a majority of the last agreed size.
 func (c *core) hasQuorum() bool {
-	return c.ready && !c.isolated && !c.nameTaken && c.self.state == alive && 2*(len(c.rings[0])+1) > c.agreedSize
+	return c.isReady() && !c.isolated && !c.nameTaken && c.self.state == alive && 2*c.liveMembers() > c.agreedSize
 }
+
+// isReady reports whether this node knows the cluster, and it is large enough.
+func (c *core) isReady() bool { return c.ready && c.mostPeers+1 >= c.minMembers }

@@ -69,12 +69,18 @@ func (c *core) leave(now time.Duration) {
 // departureRounds: a neighbour that has crashed never answers.
 type pingRound struct {
 	purpose  pingRoundPurpose
-	attempt  int    // the number of this attempt, from 1
-	seq      uint64 // of the first of its pings
-	asked    int
-	waiting  []string // neighbours that have not answered
-	deadline time.Duration
+	attempts []pingAttempt // oldest first
+	deadline time.Duration // of the latest attempt
 }
+
+// A pingAttempt is one ping to each neighbour.
+type pingAttempt struct {
+	seq     uint64 // of the first of its pings
+	asked   int
+	waiting []string // neighbours that have not answered
+}
+
+func (a pingAttempt) hasMajority() bool { return 2*len(a.waiting) < a.asked }
 
 // departureRounds is how often a node that leaves pings its neighbours, once in each
 // interval. Within that time, neighbours that have crashed would be detected.
@@ -94,20 +100,24 @@ func (c *core) startPingRound(purpose pingRoundPurpose) {
 		return
 	}
 	neighbours := c.neighbours(skipNone)
-	c.pingRound = pingRound{purpose: purpose, attempt: c.pingRound.attempt + 1, seq: c.seq + 1, asked: len(neighbours), deadline: c.now + c.interval}
+	attempt := pingAttempt{seq: c.seq + 1, asked: len(neighbours)}
 	for _, p := range neighbours {
-		c.pingRound.waiting = append(c.pingRound.waiting, p.name)
+		attempt.waiting = append(attempt.waiting, p.name)
 		c.ping(p)
 	}
+	c.pingRound = pingRound{purpose, appendRound(c.pingRound.attempts, attempt), c.now + c.interval}
 	if len(neighbours) == 0 {
 		c.finishPingRound()
 	}
 }
 
-// recordAck records an ack.
+// recordAck counts an ack for the attempt during which its ping was sent.
 func (s *pingRound) recordAck(from string, seq uint64) {
-	if s.purpose != nothing && seq >= s.seq {
-		s.waiting = slices.DeleteFunc(s.waiting, func(name string) bool { return name == from })
+	for i, a := range slices.Backward(s.attempts) {
+		if seq >= a.seq {
+			s.attempts[i].waiting = slices.DeleteFunc(a.waiting, func(name string) bool { return name == from })
+			return
+		}
 	}
 }
 
@@ -118,8 +128,8 @@ func (c *core) checkPingRound() {
 	case s.purpose == nothing:
 	case s.purpose == refutation && c.suspectedIncarnation < c.self.incarnation:
 		c.pingRound = pingRound{} // a new incarnation has refuted it already
-	case 2*len(s.waiting) < s.asked,
-		s.purpose == departure && s.attempt == departureRounds && c.now >= s.deadline:
+	case slices.ContainsFunc(s.attempts, pingAttempt.hasMajority),
+		s.purpose == departure && len(s.attempts) == departureRounds && c.now >= s.deadline:
 		c.finishPingRound()
 	case c.now >= s.deadline:
 		c.startPingRound(s.purpose)

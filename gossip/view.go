@@ -15,6 +15,13 @@ type peer struct {
 	failed   bool // it was suspected and did not refute that in time
 	silent   bool // as an observer it did not answer, and nothing has come from it since
 
+	awaited       bool // it was pinged at awaitedSince, and nothing has come from it since
+	awaitedSince  time.Duration
+	unconfirmed   bool // see checkOwnView
+	confirmPings  int
+	confirmPingAt time.Duration
+	knownSince    time.Duration // when this node learned of its present run
+
 	suspectedAt    time.Duration
 	lastMessageAt  time.Duration // of the last message from it
 	changedAt      time.Duration
@@ -27,7 +34,7 @@ type peer struct {
 
 // newPeer returns a peer that is not a member yet.
 func newPeer(name string, now time.Duration) *peer {
-	return &peer{entry: entry{name: name, state: left}, nameHash: draw.Key(0, name), removedAt: now}
+	return &peer{entry: entry{name: name, state: left}, nameHash: draw.Key(0, name), removedAt: now, knownSince: now}
 }
 
 // isMember reports whether the peer is a member now.
@@ -77,8 +84,11 @@ func (c *core) set(p *peer, e *entry) {
 	p.incarnation, p.state = e.incarnation, e.state
 	switch e.state {
 	case alive:
+		if p.started != e.started {
+			p.knownSince = c.now
+		}
 		p.started, p.address, p.values = e.started, e.address, e.values
-		p.failed, p.silent = false, false
+		p.failed, p.silent, p.unconfirmed = false, false, false
 		if before == left {
 			c.agreedSize++
 		}
@@ -128,6 +138,7 @@ func (c *core) moveOnRings(p *peer, wasMember bool) {
 			c.rings[r] = slices.Insert(c.rings[r], i, p)
 		}
 	}
+	c.mostPeers = max(c.mostPeers, len(c.rings[0]))
 }
 
 // failSuspects marks suspected peers as failed if they have not refuted that in time.
@@ -185,7 +196,7 @@ func (c *core) forgetAll() {
 	}
 	c.forget(func(*peer) bool { return true })
 	c.lastMessageAt = c.now
-	c.ready, c.agreedSize = len(c.seeds) == 0, 1
+	c.ready, c.agreedSize = len(c.seeds) == 0 || c.optionalSeeds, 1
 }
 
 // markChanged makes the next list of members show what is known about a peer now.
