@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"sync/atomic"
 	"time"
 
 	"github.com/parley-go/parley/raft"
@@ -19,7 +20,16 @@ type caller struct {
 	group *raft.Client
 	node  string // the name of this node
 	now   func() moment
+	seeds []string // the arguments of Connect
+
+	leaderHasReports atomic.Bool // the leader knows format 2, and no query has failed since
 }
+
+// maxCalls limits the calls in flight for watching, and those for reports, so that renewals find
+// room on the transport.
+const maxCalls = 16
+
+var errOldLeader = fmt.Errorf("lease: upgrade the nodes of the group, whose leader does not know this call: %w", raft.ErrVersion)
 
 // propose proposes a command.
 func (c *caller) propose(ctx context.Context, command *command) (r result, err error) {
@@ -47,6 +57,42 @@ func (c *caller) ask(ctx context.Context, q *query) (a reply, sent moment, err e
 	return a, sent, err
 }
 
+// askForReport sends a query of format 2, if the leader knows that format.
+func (c *caller) askForReport(ctx context.Context, q *query) (a report, err error) {
+	body := q.append(nil)
+	_, err = c.retry(ctx, func(ctx context.Context) error {
+		if err := c.checkLeaderFormat(ctx); err != nil {
+			return err
+		}
+		answer, err := c.group.Query(ctx, body)
+		if ctx.Err() == nil {
+			c.leaderHasReports.Store(err == nil)
+		}
+		if err != nil {
+			return err
+		}
+		return a.decode(answer)
+	})
+	return a, err
+}
+
+// checkLeaderFormat learns the format from the renewal of a session that does not exist,
+// which every release answers.
+func (c *caller) checkLeaderFormat(ctx context.Context) error {
+	if c.leaderHasReports.Load() {
+		return nil
+	}
+	answer, err := c.group.Query(ctx, (&query{kind: renewSession}).append(nil))
+	if err != nil {
+		return err
+	}
+	var a reply
+	if err = a.decode(answer); err == nil && a.newest < format2 {
+		return errOldLeader
+	}
+	return err
+}
+
 // retry calls f until it succeeds or ctx ends, and returns the start time of the last call.
 func (c *caller) retry(ctx context.Context, f func(ctx context.Context) error) (began moment, err error) {
 	policy := retry.Policy{
@@ -54,16 +100,24 @@ func (c *caller) retry(ctx context.Context, f func(ctx context.Context) error) (
 		Backoff:   retry.Exponential{Initial: 5 * time.Millisecond, Max: 100 * time.Millisecond},
 		Retryable: func(error) bool { return true },
 	}
+	var last error
 	err = retry.Run(ctx, policy, func(ctx context.Context) error {
 		began = c.now()
-		err := f(ctx)
-		if errors.Is(err, transport.ErrClosed) {
-			return retry.Permanent(err)
+		last = f(ctx)
+		if errors.Is(last, transport.ErrClosed) || errors.Is(last, errOldLeader) {
+			return retry.Permanent(last)
 		}
-		return err
+		return last
 	})
-	if err != nil {
-		return began, fmt.Errorf("lease: no answer from the group: %w", err)
+	switch {
+	case err == nil || errors.Is(last, errOldLeader):
+		return began, last
+	case ctx.Err() != nil && errors.Is(last, context.Cause(ctx)):
+		err = last // it has the reason and the error of ctx
 	}
-	return began, nil
+	return began, c.noAnswer(err)
+}
+
+func (c *caller) noAnswer(reason error) error {
+	return fmt.Errorf("lease: no answer from the group: nodes %q: %w", c.seeds, reason)
 }

@@ -2,15 +2,19 @@ package lease
 
 import (
 	"encoding/binary"
-	"errors"
 	"fmt"
 
 	"github.com/parley-go/parley/raft/internal/codec"
 	"github.com/parley-go/parley/transport"
 )
 
-// formatVersion is the first byte of commands, queries, replies and snapshots.
-const formatVersion = 1
+// The format is the first byte of commands, queries, replies and snapshots. Each of them is
+// written in the oldest format that has it.
+const (
+	format1       = 1
+	format2       = 2       // adds slots, and the queries that a report answers
+	formatVersion = format2 // the newest
+)
 
 // MaxName is the longest name of a lease, in bytes.
 const MaxName = 255
@@ -27,7 +31,16 @@ const (
 	changeRequests                        // applies the operations of a session
 	beginEpoch                            // a new leader restarts the timers of all sessions
 	expireSessions                        // removes sessions whose timers have ended in an epoch
+	enableFormat                          // makes the group accept a format; all later formats keep this encoding
+	finishSlot                            // records that a job has finished a slot
 )
+
+func (k commandKind) format() byte {
+	if k >= enableFormat {
+		return format2
+	}
+	return format1
+}
 
 // A command is an entry of the replicated log.
 type command struct {
@@ -38,7 +51,13 @@ type command struct {
 	operations []operation
 	epoch      uint64
 	sessions   []uint64
+	format     byte
+	name       string
+	slot       int64 // in Unix nanoseconds
 }
+
+// needs returns the format that a node must know to apply the command.
+func (c *command) needs() byte { return max(c.kind.format(), c.format) }
 
 // An operationKind says what an operation does.
 type operationKind byte
@@ -58,8 +77,12 @@ type operation struct {
 }
 
 func (c *command) append(b []byte) []byte {
-	b = append(b, formatVersion, byte(c.kind))
+	b = append(b, c.kind.format(), byte(c.kind))
 	switch c.kind {
+	case enableFormat:
+		b = append(b, c.format)
+	case finishSlot:
+		b = binary.AppendUvarint(appendString(b, c.name), uint64(c.slot))
 	case openSession:
 		b = appendString(b, c.node)
 	case changeRequests:
@@ -84,11 +107,19 @@ func (c *command) append(b []byte) []byte {
 
 func (c *command) decode(b []byte) error {
 	r := codec.Reader{Rest: b}
-	if err := checkVersion(&r, "command"); err != nil {
+	format, err := readFormat(&r, "command")
+	if err != nil {
 		return err
 	}
 	*c = command{kind: commandKind(r.Byte())}
+	if format != c.kind.format() {
+		r.Fail()
+	}
 	switch c.kind {
+	case enableFormat:
+		c.format = r.Byte()
+	case finishSlot:
+		c.name, c.slot = string(r.Bytes(MaxName)), int64(r.Uvarint())
 	case openSession:
 		c.node = string(r.Bytes(transport.MaxName))
 	case changeRequests:
@@ -174,14 +205,20 @@ func readCount(r *codec.Reader, limit int) int {
 	return int(n)
 }
 
-// errVersion means that another node uses a newer format.
-var errVersion = errors.New("lease: upgrade this node")
-
-func checkVersion(r *codec.Reader, what string) error {
-	if version := r.Byte(); r.Err == nil && version != formatVersion {
-		return fmt.Errorf("%w: the %s has version %d, this node knows version %d", errVersion, what, version, formatVersion)
+// readFormat reads the first byte. If the format is unknown, the error matches raft.ErrVersion.
+func readFormat(r *codec.Reader, what string) (byte, error) {
+	format := r.Byte()
+	if format < format1 {
+		r.Fail()
 	}
-	return nil
+	return format, checkFormat(what, format)
+}
+
+func checkFormat(what string, format byte) error {
+	if format <= formatVersion {
+		return nil
+	}
+	return fmt.Errorf("lease: upgrade this node: %w", codec.CheckVersion("the "+what, uint32(format), formatVersion))
 }
 
 // checkFullyRead returns an error if the input was malformed or has more bytes.

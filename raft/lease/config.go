@@ -3,6 +3,7 @@ package lease
 import (
 	"cmp"
 	"errors"
+	"io"
 	"log/slog"
 	"time"
 
@@ -17,9 +18,10 @@ var (
 	// ErrClosed means that the Leases are closed.
 	ErrClosed = errors.New("lease: closed")
 	// ErrLost is the cause of the end of Lease.Context if the lease could not be renewed in
-	// time.
+	// time. The cause of a revoked lease wraps it.
 	ErrLost = errors.New("lease: lost")
-	// ErrHeld is the error of TryAcquire if the lease is not free.
+	// ErrHeld is the error of TryAcquire if the lease is not free. The error of a call whose
+	// time ended while it waited for another holder matches it, too.
 	ErrHeld = errors.New("lease: held")
 	// ErrFull means that the group has reached MaxSessions or MaxLeases.
 	ErrFull = errors.New("lease: too many leases")
@@ -48,6 +50,12 @@ type Config struct {
 	TTL time.Duration
 	// Logger gets new leaders of the group, and failures. The default logs nothing.
 	Logger *slog.Logger
+	// Backup is what Leases.Node().Backup has written. A new group starts with it if all its
+	// nodes have the same Voters and Backup. Tokens then continue above all that the old
+	// group has granted. Stop the old group first. Start waits for the TTL before it restores
+	// the backup, so that all leases of the old group have ended. Backup is ignored if the
+	// Storage is not empty.
+	Backup io.Reader
 }
 
 func (c Config) withDefaults() (Config, error) {

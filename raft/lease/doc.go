@@ -29,9 +29,12 @@
 //   - [Leases.Lead] waits for its turn, runs a function, and runs it again if the lease was
 //     lost. Use it for a service that must always run on one node.
 //   - [Leases.Acquire] waits for its turn and returns the lease. Use it as a lock.
-//   - [Leases.TryAcquire] does not wait. Use it for a periodic job that only one node should
-//     run.
+//     [Leases.AcquireWithin] limits the wait, and [Leases.TryAcquire] does not wait.
+//   - [Leases.Every] runs a periodic job once for each time slot in the cluster, and
+//     [Leases.Once] does so for a scheduler of your own. A lock is not enough for that: a node
+//     whose timer is late finds it free again.
 //   - [Leases.Leaders] reports which node holds a lease.
+//   - [Leases.List], [Leases.Revoke], [Leases.Stats] and [Config.Backup] are for operators.
 //
 // # Refuse writes with an older token
 //
@@ -67,10 +70,12 @@
 //
 // The leases are stored by a Raft group named "lease", which needs a majority of its
 // nodes. Without it, calls wait, and leases end. If you replace the group by a new one
-// with empty storage, its tokens begin at 1 again, so reset what you have stored with
-// older ones.
+// with empty storage, its tokens begin at 1 again, so start it from a backup. Wait for
+// the TTL before you start a group again after raft.Recover, because it may have lost leases.
 //
-// Upgrade the nodes that store the leases before the others.
+// Upgrade the nodes that store the leases before the others. Until then, calls that the
+// group does not know return raft.ErrVersion. Once a process has called Every or Once, these
+// nodes cannot go back to a release without the two.
 //
 // Leases are not reentrant. If the holder of a lease asks for it again, it waits for
 // itself.

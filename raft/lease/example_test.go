@@ -80,17 +80,32 @@ func ExampleStart() {
 	}
 	defer leases.Close()
 
-	backup, err := leases.TryAcquire(context.Background(), "nightly backup")
-	if errors.Is(err, lease.ErrHeld) {
-		return // another node does it
-	}
+	lock, err := leases.AcquireWithin(context.Background(), "migration", time.Minute)
 	if err != nil {
 		fmt.Println(err)
 		return
 	}
-	defer backup.Release()
-	fmt.Println("making a backup")
-	// Output: making a backup
+	defer lock.Release()
+	fmt.Println("migrating") // this may take longer than the minute
+	// Output: migrating
+}
+
+// All nodes call Every, and one of them runs the job in each hour.
+func ExampleLeases_Every() {
+	leases, stop := start()
+	defer stop()
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+
+	err := leases.Every(ctx, "invoices", time.Hour, func(_ context.Context, slot time.Time, _ lease.Token) error {
+		fmt.Println("the slot began at minute", slot.Minute())
+		cancel() // ends this example
+		return nil
+	})
+	fmt.Println(errors.Is(err, context.Canceled))
+	// Output:
+	// the slot began at minute 0
+	// true
 }
 
 // Lead runs a function on one node at a time.

@@ -78,3 +78,22 @@ func TestFormat1IsFrozen(t *testing.T) {
 	require.Equal(t, a, decodedReply)
 	g.requireFile("testdata/release2/formats.txt")
 }
+
+func TestFormat2IsFrozen(t *testing.T) {
+	g := golden{t: t}
+	enable, finish := command{kind: enableFormat, format: format2}, command{kind: finishSlot, name: "job", slot: 1e18}
+	g.command("enableFormat", enable)
+	g.command("finishSlot", finish)
+	g.query("awaitHolders", query{kind: awaitHolders, known: []knownHolder{{"x", 7}, {"y", unknownToken}}})
+	g.query("listLeases", query{kind: listLeases, name: "x", after: "xy"})
+	g.query("revokeLease", query{kind: revokeLease, name: "x", token: 7})
+	g.query("findSlot", query{kind: findSlot, name: "job"})
+	s := sampleState()
+	s.apply(305, &enable)
+	s.apply(306, &finish)
+	g.snapshot(s)
+	a, decoded := report{ttl: testTTL, leases: []Info{{"x", "a", 5, 6}}, slot: 7, now: 8, obstacle: "o"}, report{}
+	require.NoError(t, decoded.decode(g.add("report", a.append(nil))))
+	require.Equal(t, a, decoded)
+	g.requireFile("testdata/release3/formats.txt")
+}

@@ -10,6 +10,8 @@ func FuzzCommand(f *testing.F) {
 	for _, c := range []command{
 		{kind: openSession, node: "a"},
 		{kind: beginEpoch},
+		{kind: enableFormat, format: format2},
+		{kind: finishSlot, name: "x", slot: 1},
 		{kind: changeRequests, session: 1, batch: 1, operations: []operation{{acquire, 1, "x"}, {release, 1, ""}, {kind: closeSession}}},
 		{kind: expireSessions, epoch: 2, sessions: []uint64{1}},
 	} {
@@ -17,7 +19,7 @@ func FuzzCommand(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, input []byte) {
 		var c, again command
-		if c.decode(input) != nil {
+		if c.decode(input) != nil || c.needs() > formatVersion {
 			return
 		}
 		require.NoError(t, again.decode(c.append(nil)))
@@ -37,6 +39,9 @@ func FuzzSnapshot(f *testing.F) {
 	s.apply(1, &command{kind: openSession, node: "a"})
 	s.apply(2, &command{kind: changeRequests, session: 1, batch: 1, operations: []operation{{acquire, 1, "x"}, {acquire, 2, "x"}}})
 	f.Add(s.appendSnapshot(nil))
+	s.apply(3, &command{kind: enableFormat, format: format2})
+	s.apply(4, &command{kind: finishSlot, name: "x", slot: 1})
+	f.Add(s.appendSnapshot(nil))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		if s, err := decodeSnapshot(input); err == nil {
 			again, err := decodeSnapshot(s.appendSnapshot(nil))
@@ -47,15 +52,21 @@ func FuzzSnapshot(f *testing.F) {
 }
 
 func FuzzQueryAndReply(f *testing.F) {
-	for kind := renewSession; kind <= awaitHolder; kind++ {
+	for kind := renewSession; kind <= findSlot; kind++ {
 		f.Add((&query{kind: kind, session: 2, name: "x", token: 4}).append(nil))
 	}
+	f.Add((&report{ttl: 1, leases: []Info{{"x", "a", 2, 3}}}).append(nil))
 	f.Add((&reply{ttl: 1, grants: []requestGrant{{1, 7}}, newest: 9, holder: Leader{"a", 1}}).append(nil))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		var q, q2 query
 		if q.decode(input) == nil {
 			require.NoError(t, q2.decode(q.append(nil)))
 			require.Equal(t, q, q2)
+		}
+		var r, r2 report
+		if r.decode(input) == nil {
+			require.NoError(t, r2.decode(r.append(nil)))
+			require.Equal(t, r, r2)
 		}
 		var a, a2 reply
 		if a.decode(input) == nil {

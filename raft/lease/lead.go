@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"math"
 )
 
 // Lead waits until this process holds the lease with the given name, and calls f. The
@@ -20,6 +19,7 @@ func (l *Leases) Lead(ctx context.Context, name string, f func(ctx context.Conte
 		if err != nil {
 			return err
 		}
+		held.leads.Store(true)
 		if err = held.run(f); ctx.Err() != nil || !errors.Is(context.Cause(held.ctx), ErrLost) {
 			return err
 		}
@@ -39,21 +39,27 @@ type Leader struct {
 
 // Leaders iterates over the holders of a lease: first the present one, then each new one. It
 // ends when ctx ends or the Leases are closed, and at once if the name is invalid. A slow
-// loop may miss intermediate changes, but always gets the latest.
+// loop may miss intermediate changes, but always gets the latest. Thousands of loops share a
+// few calls to the group.
 //
 // The holder may have changed when the loop gets it. So do not use Leaders to decide whether
 // this process may work under the lease.
 func (l *Leases) Leaders(ctx context.Context, name string) iter.Seq[Leader] {
 	return func(yield func(Leader) bool) {
-		ctx, cancel := l.untilClosed(ctx)
-		defer cancel()
-		known := Token(math.MaxUint64) // no lease has this token, so the first reply comes at once
-		for checkName(name) == nil {
-			a, _, err := l.ask(ctx, &query{kind: awaitHolder, name: name, token: known})
-			if err != nil || a.holder.Token != known && !yield(a.holder) {
-				return
+		if checkName(name) != nil {
+			return
+		}
+		w := l.pollers.add(name)
+		defer l.pollers.remove(w)
+		for known := unknownToken; ctx.Err() == nil && l.ctx.Err() == nil; {
+			select {
+			case holder, open := <-w.latest:
+				if !open || holder.Token != known && !yield(holder) {
+					return
+				}
+				known = holder.Token
+			case <-ctx.Done():
 			}
-			known = a.holder.Token
 		}
 	}
 }

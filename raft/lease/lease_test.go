@@ -3,6 +3,7 @@ package lease
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -150,5 +151,72 @@ func TestMemberRestoresItsSnapshot(t *testing.T) {
 	require.NoError(t, restored.Restore(&b))
 	require.Equal(t, Leader{"n", 3}, restored.state.holder("x"))
 	require.ErrorContains(t, restored.Restore(strings.NewReader("\x01")), "malformed")
-	require.ErrorIs(t, m.Apply([]raft.Command{{Index: 4, Data: []byte{2, 1}}}), errVersion)
+}
+
+func TestAcquireWithinLimitsOnlyTheWait(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		p, q := w.connect("p"), w.connect("q")
+		held, err := p.AcquireWithin(background, "x", 5*time.Second)
+		require.NoError(t, err)
+		_, err = q.AcquireWithin(background, "x", 6*time.Second)
+		require.ErrorIs(t, err, ErrHeld)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.NoError(t, held.Context().Err())
+		held.Release()
+		w.acquire(p, "x") // q has left the queue
+
+		w.Partition([]string{"q"}, group)
+		_, err = q.AcquireWithin(background, "y", time.Second)
+		require.EqualError(t, err, `lease: no answer from the group: nodes ["a" "b" "c"]: context deadline exceeded`)
+		_, err = q.AcquireWithin(background, "y", 0)
+		require.ErrorIs(t, err, ErrInvalid)
+	})
+}
+
+func TestClosedLeaderHandsOver(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		l := w.connect("l")
+		w.acquire(l, "x")
+		time.Sleep(time.Second)
+		start := time.Now()
+		require.NoError(t, w.of(w.leader()).Close())
+		w.acquire(l, "y")
+		require.Less(t, time.Since(start), testTTL/20, "half of an election timeout")
+	})
+}
+
+// watchMany starts n loops over Leaders, and checks that they learn of changes within limit.
+func (w *world) watchMany(l *Leases, n int, limit time.Duration) {
+	seen := make([]chan Leader, n)
+	for i := range seen {
+		seen[i] = make(chan Leader, 2)
+		go func() {
+			for leader := range l.Leaders(background, fmt.Sprint("shard", i)) {
+				seen[i] <- leader
+			}
+		}()
+	}
+	for i := range seen {
+		require.Zero(w.T(), <-seen[i])
+	}
+	for _, i := range []int{0, n / 2, n - 1} {
+		start, name := time.Now(), fmt.Sprint("shard", i)
+		want := Leader{"a", w.acquire(w.of("a"), name).Token()}
+		require.Equal(w.T(), want, <-seen[i])
+		for leader := range l.Leaders(background, name) {
+			require.Equal(w.T(), want, leader, "a loop that begins later")
+			break
+		}
+		require.Less(w.T(), time.Since(start), limit)
+	}
+}
+
+func TestWatchingManyLeasesLosesNoLease(t *testing.T) {
+	simulate(t, sim.Config{Queue: 64}, func(t *testing.T, w *world) {
+		l := w.connect("l")
+		held := w.acquire(l, "mine")
+		w.watchMany(l, 5000, time.Second/10)
+		time.Sleep(testTTL)
+		require.NoError(t, held.Context().Err())
+	})
 }

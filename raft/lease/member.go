@@ -2,7 +2,6 @@ package lease
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"sync"
@@ -20,56 +19,82 @@ type member struct {
 	ttl       time.Duration
 	startedAt time.Time
 	node      *raft.Node
+	started   chan struct{} // closed when node is set
 
 	ctx    context.Context // ends with close
 	cancel context.CancelFunc
 	ended  chan struct{} // closed when watchLeadership has returned
 
-	mu      sync.Mutex // guards the fields below; must not be held while the node is called
-	state   *state
-	timers  *timers // nil unless this member has begun an epoch as the leader
-	watches watches
+	mu       sync.Mutex // guards the fields below; must not be held while the node is called
+	state    *state
+	timers   *timers // nil unless this member has begun an epoch as the leader
+	watches  watches
+	upgraded *raft.Membership // the members when all knew the newest format, or nil
 }
 
 func startMember(host *raft.Host, config Config) (*member, error) {
 	m := &member{
 		name: host.Transport().Local(), ttl: config.TTL, startedAt: time.Now(), ended: make(chan struct{}),
-		state: newState(), watches: watches{},
+		state: newState(), watches: watches{}, started: make(chan struct{}),
+	}
+	if config.Backup != nil {
+		config.Backup = &delayedReader{config.Backup, config.TTL}
 	}
 	var err error
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.node, err = host.Start(raft.Config{
 		Group: groupName, Storage: config.Storage, StateMachine: m, Voters: config.Voters,
 		Heartbeat: config.TTL / 100, Election: config.TTL / 10, Logger: config.Logger,
+		Backup: config.Backup, Version: formatVersion, CheckCommand: m.checkCommand,
 	})
 	if err != nil {
 		m.cancel()
 		return nil, fmt.Errorf("lease: %w", err)
 	}
+	close(m.started)
 	go m.watchLeadership()
 	return m, nil
 }
 
+// A delayedReader waits before its first Read. Raft reads a backup only to restore it, so other
+// starts are not delayed.
+type delayedReader struct {
+	reader io.Reader
+	delay  time.Duration
+}
+
+func (r *delayedReader) Read(p []byte) (int, error) {
+	time.Sleep(r.delay)
+	r.delay = 0
+	return r.reader.Read(p)
+}
+
+// maxHandover is the longest time that close waits for another leader.
+const maxHandover = 5 * time.Second
+
 func (m *member) close() {
+	ctx, cancel := context.WithTimeout(context.Background(), min(m.ttl/5, maxHandover))
+	defer cancel()
 	m.cancel()
-	_ = m.node.Close() // always nil
+	_ = m.node.TransferLeadership(ctx, "") // if it fails, the others elect a leader
+	_ = m.node.Close()                     // always nil
 	<-m.ended
 }
 
 func (m *member) now() time.Duration { return time.Since(m.startedAt) }
 
-// Apply implements raft.StateMachine. A malformed command is refused, because any process can
-// propose one.
+// Apply implements raft.StateMachine. A command that is malformed, or has a format that is not
+// enabled, has no effect on any node.
 func (m *member) Apply(commands []raft.Command) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i := range commands {
 		var c command
-		switch err := c.decode(commands[i].Data); {
-		case errors.Is(err, errVersion):
+		if c.decode(commands[i].Data) != nil {
+			c = command{}
+		}
+		if err := checkFormat("group", c.format); err != nil {
 			return err
-		case err != nil:
-			c = command{} // has no effect
 		}
 		r := m.state.apply(commands[i].Index, &c)
 		commands[i].Result = r.append(nil)
@@ -118,16 +143,15 @@ func (m *member) watchLeadership() {
 	stop := func() {}
 	for change := range m.node.Leaders(m.ctx) {
 		stop()
-		stop = func() {}
+		ctx, cancel := context.WithCancel(m.ctx)
+		var running sync.WaitGroup
 		if change.Leader == m.name {
-			ctx, cancel := context.WithCancel(m.ctx)
-			ended := make(chan struct{})
-			go func() {
-				defer close(ended)
-				m.lead(ctx)
-			}()
-			stop = func() { cancel(); <-ended }
+			running.Go(func() { m.lead(ctx) })
 		}
+		if change.Leader != "" && !m.usesNewestFormat() {
+			running.Go(func() { _ = m.checkMembers(ctx) }) // in case a member is down at the first job
+		}
+		stop = func() { cancel(); running.Wait() }
 	}
 	stop()
 }
@@ -182,13 +206,13 @@ func (m *member) expireSessions(ctx context.Context) {
 		}
 		timer := time.NewTimer(next - now)
 		select {
-		case <-newEpoch.changed:
+		case <-newEpoch:
 		case <-timer.C:
 		case <-ctx.Done():
 		}
 		timer.Stop()
 		m.mu.Lock()
-		m.watches.remove(watchKey{}, newEpoch)
+		m.watches.remove(newEpoch, watchKey{})
 		m.mu.Unlock()
 	}
 }

@@ -10,10 +10,11 @@ import (
 // and sends the operations on its leases.
 type clientSession struct {
 	*caller
-	id     uint64
-	ttl    time.Duration   // of the group
-	ctx    context.Context // ends when the leases must not be used any more; the cause says why
-	cancel context.CancelCauseFunc
+	holdings *holdings // of the process
+	id       uint64
+	ttl      time.Duration   // of the group
+	ctx      context.Context // ends when the leases must not be used any more; the cause says why
+	cancel   context.CancelCauseFunc
 
 	// The operations are sent until this context ends.
 	sendCtx      context.Context
@@ -26,6 +27,7 @@ type clientSession struct {
 	lastRequest uint64
 	queue       []queuedOperation
 	unanswered  map[uint64]chan grant // of the requests that are neither granted nor refused
+	inQueue     map[uint64]bool       // those of them that wait for another holder
 }
 
 // newClientSession opens a session. Its context ends with parent.
@@ -44,7 +46,7 @@ func (c *caller) newClientSession(ctx, parent context.Context) (*clientSession, 
 	if a.ttl == 0 {
 		return nil, ErrLost // it has expired before it was used
 	}
-	s := &clientSession{caller: c, id: r.index, ttl: a.ttl, renewed: sent, unanswered: map[uint64]chan grant{}}
+	s := &clientSession{caller: c, id: r.index, ttl: a.ttl, renewed: sent, unanswered: map[uint64]chan grant{}, inQueue: map[uint64]bool{}}
 	s.wake, s.grantPending = make(signal, 1), make(signal, 1)
 	s.ctx, s.cancel = context.WithCancelCause(parent)
 	s.sendCtx, s.stopSending = context.WithCancel(context.Background())
@@ -109,6 +111,11 @@ func (s *clientSession) renew() {
 		s.mu.Lock()
 		s.renewed = sent
 		s.mu.Unlock()
+		for _, revoked := range a.grants {
+			if l := s.holdings.find(holdingKey{s.id, revoked.request}); l != nil {
+				l.revoke()
+			}
+		}
 	}
 }
 

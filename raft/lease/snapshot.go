@@ -11,7 +11,7 @@ import (
 
 // appendSnapshot appends the whole state.
 func (s *state) appendSnapshot(b []byte) []byte {
-	b = append(b, formatVersion)
+	b = append(b, s.format)
 	b = binary.AppendUvarint(b, s.index)
 	b = binary.AppendUvarint(b, s.epoch)
 	b = binary.AppendUvarint(b, uint64(len(s.sessions)))
@@ -30,16 +30,25 @@ func (s *state) appendSnapshot(b []byte) []byte {
 			b = binary.AppendUvarint(b, uint64(r.token))
 		}
 	}
+	if s.format >= format2 {
+		b = binary.AppendUvarint(b, uint64(len(s.jobs)))
+		for _, name := range slices.Sorted(maps.Keys(s.jobs)) {
+			b = binary.AppendUvarint(appendString(b, name), uint64(s.jobs[name].slot))
+			b = binary.AppendUvarint(b, s.jobs[name].index)
+		}
+	}
 	return b
 }
 
 // decodeSnapshot returns the state that appendSnapshot has written.
 func decodeSnapshot(b []byte) (*state, error) {
 	r := codec.Reader{Rest: b}
-	if err := checkVersion(&r, "snapshot"); err != nil {
+	format, err := readFormat(&r, "snapshot")
+	if err != nil {
 		return nil, err
 	}
 	s := newState()
+	s.format = format
 	s.index, s.epoch = r.Uvarint(), r.Uvarint()
 	for n := readCount(&r, MaxSessions); n > 0; n-- {
 		id := r.Uvarint()
@@ -57,6 +66,12 @@ func decodeSnapshot(b []byte) (*state, error) {
 			owner.requests[q.number] = q
 			s.queues[name] = append(s.queues[name], q)
 			s.requests++
+		}
+	}
+	if format >= format2 {
+		for n := readCount(&r, maxJobs); n > 0; n-- {
+			name := string(r.Bytes(MaxName))
+			s.jobs[name] = finishedSlot{int64(r.Uvarint()), r.Uvarint()}
 		}
 	}
 	return s, checkFullyRead(&r, "snapshot")

@@ -13,6 +13,8 @@ const (
 	MaxSessions = 1 << 14
 	// MaxLeases is the number of leases that all processes together can hold or wait for.
 	MaxLeases = 1 << 18
+	// maxJobs is the number of names whose latest slots the group remembers.
+	maxJobs = 1 << 14
 )
 
 // A state is the replicated state of a group. Every process that uses the group has a
@@ -24,9 +26,17 @@ type state struct {
 	sessions map[uint64]*session
 	queues   map[string][]*request // no queue is empty
 	requests int                   // in all queues
+	format   byte                  // the newest that the group accepts
+	jobs     map[string]finishedSlot
 
 	changedQueues []string   // only used by apply
 	changes       []watchKey // the watchKeys that have changed; the caller of apply empties the list
+}
+
+// A finishedSlot is the latest slot that a job has finished.
+type finishedSlot struct {
+	slot  int64  // in Unix nanoseconds
+	index uint64 // of the command
 }
 
 // A session has the requests of one process. Its id is the index of the command that has
@@ -55,7 +65,7 @@ type watchKey struct {
 }
 
 func newState() *state {
-	return &state{sessions: map[uint64]*session{}, queues: map[string][]*request{}}
+	return &state{sessions: map[uint64]*session{}, queues: map[string][]*request{}, format: format1, jobs: map[string]finishedSlot{}}
 }
 
 // apply applies the command at an index of the log.
@@ -74,6 +84,13 @@ func (s *state) apply(index uint64, c *command) result {
 				owner.lastBatch = c.batch
 				s.applyOperations(owner, c.operations)
 			}
+		}
+	case enableFormat:
+		accepted = true
+		s.format = max(s.format, c.format)
+	case finishSlot:
+		if accepted = s.format >= format2; accepted {
+			s.finishSlot(c.name, c.slot)
 		}
 	case beginEpoch:
 		accepted = true
@@ -187,4 +204,25 @@ func (s *state) holder(name string) Leader {
 		return Leader{Node: queue[0].session.node, Token: queue[0].token}
 	}
 	return Leader{}
+}
+
+// info describes a lease. If it is free, only Name is set.
+func (s *state) info(name string) Info {
+	holder := s.holder(name)
+	return Info{Name: name, Node: holder.Node, Token: holder.Token, Waiting: max(len(s.queues[name])-1, 0)}
+}
+
+// finishSlot records a slot. Beyond maxJobs it evicts the job that has been idle longest.
+func (s *state) finishSlot(name string, slot int64) {
+	s.jobs[name] = finishedSlot{max(slot, s.jobs[name].slot), s.index}
+	if len(s.jobs) <= maxJobs {
+		return
+	}
+	oldest, index := name, s.index
+	for other, finished := range s.jobs { // any order: all indexes differ
+		if finished.index < index {
+			oldest, index = other, finished.index
+		}
+	}
+	delete(s.jobs, oldest)
 }

@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -181,30 +180,4 @@ func TestTimers(t *testing.T) {
 	delete(existing, 2)
 	expired, _ = timers.expired(11*time.Second, existing)
 	require.Empty(t, expired)
-}
-
-// Nodes with this format are in use. If it has to change, increase formatVersion.
-func TestFormatsAreFrozen(t *testing.T) {
-	s := newState()
-	for i, want := range []string{
-		"01010161",
-		"0103",
-		"010202010201010178020200",
-		"0104020102",
-	} {
-		commands := []command{
-			{kind: openSession, node: "a"},
-			{kind: beginEpoch},
-			{kind: changeRequests, session: 2, batch: 1, operations: []operation{{acquire, 1, "x"}, {tryAcquire, 2, ""}}},
-			{kind: expireSessions, epoch: 2, sessions: []uint64{2}},
-		}
-		require.Equal(t, want, hex.EncodeToString(commands[i].append(nil)))
-	}
-	s.apply(300, &command{kind: beginEpoch})
-	s.apply(301, &command{kind: openSession, node: "a"})
-	s.apply(302, &command{kind: changeRequests, session: 301, batch: 1, operations: []operation{{acquire, 5, "x"}}})
-	require.Equal(t, "01ae02ac0201ad0201610101017801ad0205ae02", hex.EncodeToString(s.appendSnapshot(nil)))
-
-	var c command
-	require.EqualError(t, c.decode([]byte{2, 3}), "lease: upgrade this node: the command has version 2, this node knows version 1")
 }

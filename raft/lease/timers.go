@@ -11,9 +11,16 @@ import (
 // A new leader begins an epoch, in which all timers start again. So a change of the leader
 // can only make a lease longer.
 type timers struct {
-	epoch     uint64
-	ttl       time.Duration
-	deadlines map[uint64]time.Duration // by session
+	epoch       uint64
+	ttl         time.Duration
+	deadlines   map[uint64]time.Duration // by session
+	revocations map[uint64][]revocation  // by session, oldest first
+}
+
+// A revocation is a lease that its holder must release.
+type revocation struct {
+	requestGrant
+	at time.Duration
 }
 
 // expiring is a special deadline that marks sessions that are about to be removed. They
@@ -22,7 +29,7 @@ type timers struct {
 const expiring = -1
 
 func newTimers(epoch uint64, ttl time.Duration) *timers {
-	return &timers{epoch: epoch, ttl: ttl, deadlines: map[uint64]time.Duration{}}
+	return &timers{epoch: epoch, ttl: ttl, deadlines: map[uint64]time.Duration{}, revocations: map[uint64][]revocation{}}
 }
 
 // start starts the timer of a session.
@@ -50,6 +57,7 @@ func (t *timers) expired(now time.Duration, existing map[uint64]*session) (sessi
 		switch {
 		case existing[id] == nil:
 			delete(t.deadlines, id)
+			delete(t.revocations, id)
 		case deadline <= now: // also if it is expiring, because the command may have been lost
 			t.deadlines[id] = expiring
 			sessions = append(sessions, id)
@@ -59,4 +67,27 @@ func (t *timers) expired(now time.Duration, existing map[uint64]*session) (sessi
 	}
 	slices.Sort(sessions)
 	return sessions, next
+}
+
+// revoke notes that a lease must be released.
+func (t *timers) revoke(r *request, now time.Duration) {
+	list := t.revocations[r.session.id]
+	if !slices.ContainsFunc(list, func(v revocation) bool { return v.request == r.number }) {
+		t.revocations[r.session.id] = append(list, revocation{requestGrant{r.number, r.token}, now})
+	}
+}
+
+// revoked returns the leases that a session must release. If it has ignored that for the TTL,
+// overdue is true, and the session must not be renewed.
+func (t *timers) revoked(s *session, now time.Duration) (leases []requestGrant, overdue bool) {
+	list := slices.DeleteFunc(t.revocations[s.id], func(v revocation) bool { return s.requests[v.request] == nil })
+	if len(list) == 0 {
+		delete(t.revocations, s.id)
+		return nil, false
+	}
+	t.revocations[s.id] = list
+	for _, v := range list {
+		leases = append(leases, v.requestGrant)
+	}
+	return leases, now-list[0].at >= t.ttl
 }

@@ -1,38 +1,37 @@
 package lease
 
-// watches wakes up goroutines that wait for a change of a watchKey. Its owner has a lock for
-// it.
-type watches map[watchKey]*watch
+// watches wakes up goroutines that wait for a change of one of several watchKeys. Its owner has
+// a lock for it.
+type watches map[watchKey]map[signal]struct{}
 
-type watch struct {
-	changed chan struct{} // closed at the next change
-	waiters int
-}
-
-func (w watches) add(t watchKey) *watch {
-	if w[t] == nil {
-		w[t] = &watch{changed: make(chan struct{})}
+// add returns a signal that is sent after every change of the keys, until remove is called.
+func (w watches) add(keys ...watchKey) signal {
+	changed := make(signal, 1)
+	for _, key := range keys {
+		if w[key] == nil {
+			w[key] = map[signal]struct{}{}
+		}
+		w[key][changed] = struct{}{}
 	}
-	w[t].waiters++
-	return w[t]
+	return changed
 }
 
-// remove must be called for every add, whether the watchKey has changed or not.
-func (w watches) remove(t watchKey, added *watch) {
-	if added.waiters--; added.waiters == 0 && w[t] == added {
-		delete(w, t)
+func (w watches) remove(changed signal, keys ...watchKey) {
+	for _, key := range keys {
+		if delete(w[key], changed); len(w[key]) == 0 {
+			delete(w, key)
+		}
 	}
 }
 
-func (w watches) wake(t watchKey) {
-	if w[t] != nil {
-		close(w[t].changed)
-		delete(w, t)
+func (w watches) wake(key watchKey) {
+	for changed := range w[key] {
+		changed.send()
 	}
 }
 
 func (w watches) wakeAll() {
-	for t := range w {
-		w.wake(t)
+	for key := range w {
+		w.wake(key)
 	}
 }

@@ -1,0 +1,87 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+)
+
+// Stats describes the leases of one process, and on a node of the group those of all.
+type Stats struct {
+	// Held and Waiting count the leases that this process holds, and its calls that wait.
+	Held, Waiting int
+	// Acquired counts the leases that this process has got. Lost counts those of them that
+	// were revoked, or could not be renewed.
+	Acquired, Lost uint64
+	// Leading has the sorted names of the leases that this process holds through Lead.
+	Leading []string
+	// GroupSessions, GroupHeld and GroupWaiting count the processes, the held leases and the
+	// waiting calls of the whole group, as this node knows them. They are 0 after Connect.
+	GroupSessions, GroupHeld, GroupWaiting int
+}
+
+// Stats returns the present numbers. It sends nothing.
+func (l *Leases) Stats() Stats {
+	s := l.holdings.stats()
+	s.Waiting = int(l.waiting.Load())
+	if m := l.member; m != nil {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		s.GroupSessions, s.GroupHeld = len(m.state.sessions), len(m.state.queues)
+		s.GroupWaiting = m.state.requests - s.GroupHeld
+	}
+	return s
+}
+
+// holdings has the leases that a process holds.
+type holdings struct {
+	mu             sync.Mutex
+	leases         map[holdingKey]*Lease // guarded by mu
+	acquired, lost uint64                // guarded by mu
+}
+
+type holdingKey struct{ session, request uint64 }
+
+// add adds a lease. It returns false if the session of the lease has ended.
+func (h *holdings) add(l *Lease) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if l.session.ctx.Err() != nil {
+		return false
+	}
+	h.leases[holdingKey{l.session.id, l.request}] = l
+	h.acquired++
+	return true
+}
+
+// remove removes a lease, if it is still there, and counts it if it was lost.
+func (h *holdings) remove(l *Lease) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	key := holdingKey{l.session.id, l.request}
+	if h.leases[key] != nil && (l.revoked.Load() || errors.Is(context.Cause(l.session.ctx), ErrLost)) {
+		h.lost++
+	}
+	delete(h.leases, key)
+}
+
+func (h *holdings) find(key holdingKey) *Lease {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.leases[key]
+}
+
+func (h *holdings) stats() Stats {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	s := Stats{Held: len(h.leases), Acquired: h.acquired, Lost: h.lost}
+	for _, l := range h.leases {
+		if l.leads.Load() {
+			s.Leading = append(s.Leading, l.name)
+		}
+	}
+	slices.Sort(s.Leading)
+	s.Leading = slices.Compact(s.Leading)
+	return s
+}
