@@ -133,7 +133,7 @@ func (p *Permit) outcome(ctx context.Context, result any, err error) Outcome {
 		return Canceled
 	case p.classify != nil:
 		return p.classify(result, err)
-	case reason == callerror.None:
+	case reason == callerror.None, callerror.IsAnswer(err):
 		return Success
 	}
 	return p.owner.classifyError(reason, err)
@@ -143,8 +143,9 @@ func (p *Permit) outcome(ctx context.Context, result any, err error) Outcome {
 // rejects the call, or ctx has ended, Do returns that error and does not call f.
 // Otherwise it returns the results of f, unchanged.
 //
-// An error of f is a Failure, and so are a panic and runtime.Goexit. There are two
-// exceptions. The outcome is Ignored if the caller's own side rejected the call, for
+// An error of f is a Failure, and so are a panic and runtime.Goexit. There are three
+// exceptions. An error with a transport.Code, such as "not found", is a Success.
+// The outcome is Ignored if the caller's own side rejected the call, for
 // example another guard or a rate limit. It is Canceled if ctx was cancelled. An exceeded
 // deadline is a Failure, whatever error f returns for it. Set Classify in the
 // configuration of the guard to decide about all other calls yourself.

@@ -26,7 +26,8 @@ import (
 //     overload. Other statuses that are a Failure for a Breaker are Ignored, unless the
 //     deadline of the request has passed.
 //
-// Requests that cannot be sent, because of an invalid header for example, are Ignored.
+// Requests that cannot be sent, because of an invalid header for example, are Ignored. So are
+// uploads that time out while they wait for their own body.
 //
 // A request through a Bulkhead or an Adaptive counts as running until the body of its
 // response has been read to the end or closed.
@@ -122,6 +123,9 @@ func (p *Permit) classifyResponse(ctx context.Context, result any, status int) (
 // The status that next writes decides the outcome, as in RoundTripper. A Classify gets
 // the status as an int. A request that fails after its client has gone is Canceled. A
 // panic in next is a Failure, and is passed on.
+//
+// A Breaker judges a stream by its first answer: when next flushes, takes over the connection,
+// or has written more than 4 KiB. For other guards, the request runs until next returns.
 func Middleware(g Guard, next http.Handler) http.Handler {
 	return MiddlewareFunc(func(*http.Request) Guard { return g }, next)
 }
@@ -153,20 +157,27 @@ func MiddlewareFunc(choose func(*http.Request) Guard, next http.Handler) http.Ha
 func serve(w http.ResponseWriter, r *http.Request, next http.Handler, p Permit) {
 	recorder, returned := httpwrap.NewStatusWriter(w), false
 	clientGone := func() bool { return errors.Is(r.Context().Err(), context.Canceled) }
-	outcome, err := Failure, error(nil)
+	report := func() {
+		switch status := recorder.Status(); {
+		case p.owner == nil: // reported when the stream began
+		case status >= 500 && clientGone():
+			p.Report(Canceled)
+		default:
+			p.release(p.classifyResponse(r.Context(), status, status))
+		}
+	}
+	if p.endsWithAnswer() {
+		recorder.OnStream = report
+	}
 	defer func() {
 		if !returned && clientGone() {
-			outcome = Canceled // handlers often panic with http.ErrAbortHandler then
+			p.Report(Canceled) // handlers often panic with http.ErrAbortHandler then
 		}
-		p.release(outcome, err)
+		p.Report(Failure) // does nothing, unless the handler or Classify has panicked
 	}()
 	next.ServeHTTP(recorder, r)
 	returned = true
-	if status := recorder.Status(); status >= 500 && clientGone() {
-		outcome = Canceled
-	} else {
-		outcome, err = p.classifyResponse(r.Context(), status, status)
-	}
+	report()
 }
 
 // writeRejection answers a request that the guard has rejected.

@@ -94,7 +94,8 @@ type backend struct {
 	inFlight      atomic.Int64
 	latency       latencyEstimate
 	failures      atomic.Uint32 // in a row
-	intervalCalls callCounts    // of the current EjectionConfig.Interval
+	throttling    throttling
+	intervalCalls callCounts // of the current EjectionConfig.Interval
 	_             [64]byte
 
 	balancer       *Balancer

@@ -30,7 +30,8 @@ func (e *aliasEntry) load() float64 { return float64(e.backend.inFlight.Load()) 
 // lessLoadedOfTwo draws two backends and returns the one with the lower load.
 func (s *snapshot) lessLoadedOfTwo(random uint64) *backend {
 	i, j := s.aliases.drawTwo(random)
-	if s.aliases[j].load() < s.aliases[i].load() {
+	first, second := s.aliases[i].load(), s.aliases[j].load()
+	if second+s.aliases[j].backend.extraLoad() < first+s.aliases[i].backend.extraLoad() {
 		i = j
 	}
 	return s.aliases[i].backend
@@ -43,7 +44,7 @@ func (s *snapshot) leastLoaded(random uint64, tried *Tried) *backend {
 	best, lowest := s.aliases[start].backend, math.Inf(1)
 	for _, part := range [2]aliasTable{s.aliases[start:], s.aliases[:start]} {
 		for i := range part {
-			if load := part[i].load(); load < lowest && !tried.contains(part[i].backend) {
+			if load := part[i].load() + part[i].backend.extraLoad(); load < lowest && !tried.contains(part[i].backend) {
 				best, lowest = part[i].backend, load
 			}
 		}

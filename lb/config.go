@@ -68,8 +68,8 @@ type Config struct {
 	// Failed reports whether the error of a call counts as a failure of the backend. Otherwise
 	// the call counts as a success. Failed is not called for errors that say nothing about the
 	// backend: see Pick.Done. For an HTTP status, a RoundTripper passes a *StatusError. Failed
-	// must be safe for concurrent use. Default: every error counts, except status 429, which is
-	// ignored.
+	// must be safe for concurrent use. Default: every error counts, except a transport.Code and
+	// status 429. Unless Failed returns true for 429, the backend gets fewer calls but is not ejected.
 	Failed func(err error) bool
 
 	// CountInFlight counts the calls in flight, which Balancer.Idle and Status.InFlight need,

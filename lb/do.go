@@ -2,6 +2,7 @@ package lb
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 
 	"github.com/parley-go/parley/internal/callerror"
@@ -28,7 +29,7 @@ func Do[T any](ctx context.Context, b *Balancer, r Request, f func(ctx context.C
 		}
 		result, err := callBackend(ctx, &pick, f)
 		if !isRefusal(ctx, err) {
-			return result, err
+			return result, b.allowFailover(r, err)
 		}
 		refusal = err
 		r.refusedBy(pick.backend)
@@ -59,4 +60,16 @@ func isRefusal(ctx context.Context, err error) bool {
 	}
 	_, invalid := callerror.Find[*httpwrap.RequestError](err)
 	return !invalid
+}
+
+// allowFailover tells package retry that an invalid certificate is not the final result, if there
+// is another backend for the request.
+func (b *Balancer) allowFailover(r Request, err error) error {
+	if _, ok := callerror.Find[*tls.CertificateVerificationError](err); !ok {
+		return err
+	}
+	if r.Tried != nil && r.Tried.hasUntried.Load() || r.Tried == nil && b.Stats().Backends > 1 {
+		return callerror.OfOneBackend(err)
+	}
+	return err
 }

@@ -50,6 +50,8 @@
 //   - Calls that your own side refuses, such as an open circuit breaker or a rate limit, go to
 //     the next backend. Neither refused nor cancelled calls count as failures.
 //     docs/resilience.md shows the layers of a call in the right order.
+//   - A backend that answers 429 is not ejected. LatencyAware, PowerOfTwo and LeastConnections
+//     send it few calls. The other policies keep their shares and keys.
 //   - If you use Pick, call [Pick.Done] after every call, even if the call panics. Otherwise it
 //     counts as in flight forever.
 //   - If too few backends are healthy, the Balancer uses the unhealthy ones as well, so

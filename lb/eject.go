@@ -44,6 +44,8 @@ func (c *callCounts) add(latency int64, o outcome) {
 	case failure:
 		c.failures.Add(1)
 		return
+	case throttled:
+		return
 	case canceled:
 		// The latency of a cancelled call is a lower bound. Ignore it if it is below the mean.
 		if float64(latency)*float64(c.latencyCount.Load()) < float64(c.latencySum.Load()) {

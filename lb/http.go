@@ -1,10 +1,14 @@
 package lb
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"net/http"
+	"sync/atomic"
 
+	"github.com/parley-go/parley/internal/callerror"
 	"github.com/parley-go/parley/internal/httpwrap"
 )
 
@@ -16,14 +20,22 @@ import (
 // backend's address; set ServerName in its TLSClientConfig to the name of your service. Redirects
 // are sent to the backends as well, whatever host they name.
 //
+// A forward proxy for plain HTTP connects to the host in the Host header. If the http.Transport in next
+// uses such a proxy, that header therefore names the backend. If a round tripper of another library
+// hides the transport, clear Request.Host there.
+//
 // If the guard of one backend refuses a request, such as an open breaker in next, the request goes to
 // the next backend. That is safe with every method, because nothing was sent. The RoundTripper returns
 // the refusal only if all backends have refused.
 //
-// Status 500 and above counts as a failure of the backend, except 501 and 505. Status 429 is
-// ignored, and so is a request that cannot be sent, because a header is invalid or the body cannot be
-// read. An error while the response is read is a failure. The latency of a call is measured until the
-// header arrives. The call is in flight until the body has been read completely or closed.
+// Status 500 and above counts as a failure of the backend, except 501 and 505. A backend that answers
+// 429 is not ejected, but LatencyAware, LeastConnections and PowerOfTwo send it fewer calls. A
+// Grpc-Status counts like the corresponding HTTP status. A request that cannot be sent is ignored, for
+// example if a header is invalid or the body cannot be read in time.
+//
+// An error while the response is read is a failure, except if the caller's deadline ends a stream
+// that has delivered data. The latency of a call is measured until the header arrives. The call is in
+// flight until the body has been read completely or closed.
 //
 // RoundTripper does not repeat requests that have failed. To retry on a different backend, combine it
 // with package retry:
@@ -69,15 +81,11 @@ type roundTripper struct {
 func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 	ctx := req.Context()
 	r := Request{Key: t.key(req), Tried: TriedFrom(ctx)}
-	body := newReusableBody(req)
-	defer body.release()
+	attempt, bodies := httpwrap.NewBodies(req)
+	defer bodies.Release()
 	var refusal error
 	for {
-		forwarded := *req
-		var ok bool
-		if forwarded.Body, ok = body.next(); !ok {
-			return nil, refusal
-		}
+		forwarded := *attempt
 		pick, err := t.balancer.Pick(r)
 		if err != nil {
 			if forwarded.Body != nil {
@@ -93,10 +101,13 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 			resp.Request = req // http.Client resolves relative redirects against this URL
 		}
 		if !isRefusal(ctx, err) {
-			return resp, err
+			return resp, t.balancer.allowFailover(r, err)
 		}
 		refusal = err
 		r.refusedBy(pick.backend)
+		if attempt, err = bodies.Repeat(); err != nil {
+			return nil, refusal
+		}
 	}
 }
 
@@ -114,6 +125,9 @@ func (t *roundTripper) send(ctx context.Context, req *http.Request, pick *Pick) 
 	}
 	url.Host = pick.Backend().Name
 	req.URL = &url
+	if t.UsesProxy(req) {
+		req.Host = url.Host // net/http asks the proxy for this host
+	}
 	resp, err = t.Send(req)
 	returned = true
 	if err != nil {
@@ -121,15 +135,52 @@ func (t *roundTripper) send(ctx context.Context, req *http.Request, pick *Pick) 
 		return resp, err
 	}
 	pick.Answered()
-	status := statusError(resp.StatusCode)
+	endWithBody(ctx, req.Method, resp, pick)
+	return resp, nil
+}
+
+// endWithBody ends the pick when the body of the response ends.
+func endWithBody(ctx context.Context, method string, resp *http.Response, pick *Pick) {
+	status := cmp.Or(statusError(resp.StatusCode), grpcStatusError(resp.Header))
+	var stream *streamBody
+	hasBody := method != http.MethodHead && resp.Body != nil && resp.Body != http.NoBody
+	if hasBody && resp.StatusCode == http.StatusOK && resp.ContentLength < 0 {
+		stream = &streamBody{ReadCloser: resp.Body, resp: resp}
+		resp.Body = stream
+	}
 	httpwrap.OnBodyEnd(resp, func(err error) {
-		if status != nil {
+		switch {
+		case status != nil:
 			pick.Done(status) // a failure, even if the caller cancels the rest
-		} else {
+		case stream != nil && stream.ended.Load():
+			pick.Done(stream.status)
+		case stream != nil && stream.delivered.Load() && callerror.Of(ctx, err) == callerror.TimedOut:
+			pick.Done(nil) // the caller has limited how long it listens
+		default:
 			pick.end(ctx, err)
 		}
 	})
-	return resp, nil
+}
+
+// A streamBody is the body of a response of unknown length.
+type streamBody struct {
+	io.ReadCloser
+	resp      *http.Response
+	delivered atomic.Bool // at least one byte
+	ended     atomic.Bool
+	status    error // of the trailer; written before ended
+}
+
+func (b *streamBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	if n > 0 {
+		b.delivered.Store(true)
+	}
+	if err == io.EOF && !b.ended.Load() {
+		b.status = grpcStatusError(b.resp.Trailer)
+		b.ended.Store(true)
+	}
+	return n, err
 }
 
 // A StatusError is an HTTP status that may be a failure of the backend: 429, or 500 and above
@@ -146,6 +197,21 @@ func statusError(code int) error {
 		return nil
 	case code >= 500, code == http.StatusTooManyRequests:
 		return &StatusError{code}
+	}
+	return nil
+}
+
+// grpcStatusError is statusError for the code that a gRPC server sends with HTTP status 200.
+func grpcStatusError(header http.Header) error {
+	switch header.Get("Grpc-Status") {
+	case "2", "13", "15": // Unknown, Internal, DataLoss
+		return &StatusError{http.StatusInternalServerError}
+	case "4": // DeadlineExceeded
+		return &StatusError{http.StatusGatewayTimeout}
+	case "8": // ResourceExhausted
+		return &StatusError{http.StatusTooManyRequests}
+	case "14": // Unavailable
+		return &StatusError{http.StatusServiceUnavailable}
 	}
 	return nil
 }

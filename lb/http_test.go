@@ -119,6 +119,8 @@ func TestCallIsInFlightUntilTheBodyEnds(t *testing.T) {
 func TestRoundTripperRecognizesFailures(t *testing.T) {
 	cancelled, cancel := context.WithCancel(t.Context())
 	cancel()
+	withTrailer := response(200, strings.NewReader("x"))
+	withTrailer.Trailer = http.Header{"Grpc-Status": {"13"}}
 	for _, tt := range []struct {
 		name    string
 		ctx     context.Context
@@ -133,6 +135,11 @@ func TestRoundTripperRecognizesFailures(t *testing.T) {
 		{name: "503", resp: response(503, strings.NewReader("")), failing: true},
 		{name: "501", resp: response(501, strings.NewReader(""))},
 		{name: "429", resp: response(429, strings.NewReader("")), ignored: true},
+		{name: "gRPC Unavailable", resp: &http.Response{StatusCode: 200, Header: http.Header{"Grpc-Status": {"14"}}}, failing: true},
+		{name: "gRPC NotFound", resp: &http.Response{StatusCode: 200, Header: http.Header{"Grpc-Status": {"5"}}}},
+		{name: "gRPC Internal in the trailer", resp: withTrailer, failing: true},
+		{name: "deadline before any data", resp: response(200, iotest.ErrReader(context.DeadlineExceeded)), failing: true},
+		{name: "deadline ends a stream", resp: response(200, io.MultiReader(strings.NewReader("x"), iotest.ErrReader(context.DeadlineExceeded)))},
 		{name: "refused", err: errors.New("connection refused"), failing: true},
 		{name: "error in the body", resp: response(200, iotest.ErrReader(io.ErrUnexpectedEOF)), failing: true},
 		{name: "cancelled", ctx: cancelled, err: errors.New("transport: request canceled"), ignored: true},
@@ -370,5 +377,16 @@ func TestClientsMayAbandonResponses(t *testing.T) {
 			require.NoError(t, b.Idle(t.Context(), s.Name))
 		}
 		require.Zero(t, failures.Load(), "%v", policy)
+	}
+}
+
+func TestForwardProxyIsAskedForThePickedBackend(t *testing.T) {
+	proxies, transport := startServers(t, func(w http.ResponseWriter, r *http.Request) { w.Header().Set("Asked-For", r.RequestURI) })
+	transport.Proxy = http.ProxyURL(&url.URL{Scheme: "http", Host: proxies[0].Name})
+	for _, next := range []http.RoundTripper{transport, lb.AvoidTried(transport)} {
+		client := &http.Client{Transport: lb.RoundTripper(newBalancer(t, lb.Config{}, backends(1)...), next)}
+		resp, err := client.Get("http://service/books")
+		require.NoError(t, err)
+		require.Equal(t, "http://b0/books", resp.Header.Get("Asked-For"))
 	}
 }

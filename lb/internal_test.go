@@ -110,8 +110,8 @@ func TestConcurrentSlowStartsShareRebuilds(t *testing.T) {
 	now := time.Unix(1e9, 0)
 	b, err := New(Config{Policy: RoundRobin{}, Now: func() time.Time { return now }}, Backend{Name: "first"})
 	require.NoError(t, err)
-	for i := range 500 {
-		now = now.Add(7 * time.Millisecond)
+	for i := range 100 {
+		now = now.Add(35 * time.Millisecond)
 		require.NoError(t, b.Add(Backend{Name: strconv.Itoa(i)}))
 	}
 	before := b.version

@@ -62,9 +62,9 @@ func (e *latencyEstimate) record(now, latency int64, o outcome) {
 // add returns the average with one more call.
 func (a average) add(sinceLast, latency float32, o outcome) average {
 	switch o {
-	case failure:
+	case failure, throttled:
 		a.failureRate += (1 - a.failureRate) * failureWeight
-		if a.calls > 0 && latency < a.latency {
+		if o == throttled || a.calls > 0 && latency < a.latency {
 			return a // a backend that fails quickly is not a quick backend
 		}
 	case canceled:

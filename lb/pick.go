@@ -56,7 +56,11 @@ func (b *Balancer) Pick(r Request) (Pick, error) {
 	if r.Tried == nil && r.refused == nil {
 		be = s.choose(b, &r, now)
 	} else {
+		tried := r.Tried // chooseUntried may replace it
 		be = s.chooseUntried(b, &r, now)
+		if tried != nil {
+			tried.hasUntried.Store(!tried.containsAll(s.backends) || !tried.containsAll(s.backups))
+		}
 	}
 	if be == nil {
 		return Pick{}, ErrNoBackends
@@ -113,6 +117,8 @@ func (p *Pick) Answered() {
 //   - The caller's own side refused the call, for example an open breaker or a rate limit:
 //     the error has a method Rejected() bool that returns true.
 //
+// If the backend has answered that it gets too many calls, pass a *[StatusError] with the code 429.
+//
 // If your client reports cancelled calls with errors of its own, as gRPC does, use [Do] or
 // pass context.Canceled. Further calls of Done do nothing.
 func (p *Pick) Done(err error) { p.end(context.Background(), err) }
@@ -146,6 +152,9 @@ func (p *Pick) end(ctx context.Context, err error) {
 		}
 		be.recordLatency(version, end, latency, o)
 	}
+	if b.policy == leastConnections || b.policy == powerOfTwo {
+		be.throttling.record(b, o)
+	}
 	if o == failure {
 		be.recordFailure(version)
 	} else if o == success && be.failures.Load() != 0 && be.countsForEjection(version) {
@@ -157,31 +166,34 @@ func (p *Pick) end(ctx context.Context, err error) {
 type outcome uint8
 
 const (
-	success  outcome = iota
-	failure          // the backend is to blame
-	canceled         // the call would have taken at least as long as it did
-	unknown          // nothing
+	success   outcome = iota
+	failure           // the backend is to blame
+	throttled         // the backend works, but wants fewer calls
+	canceled          // the call would have taken at least as long as it did
+	unknown           // nothing
 )
 
 // classify returns the outcome of a call that has returned an error.
 func (b *Balancer) classify(ctx context.Context, err error) outcome {
 	switch callerror.Of(ctx, err) {
 	case callerror.Rejected:
+		if callerror.IsThrottled(err) {
+			return throttled
+		}
 		return unknown
 	case callerror.Canceled:
 		return canceled
 	case callerror.NotSent:
 		b.requestLookup()
 	}
-	if b.config.Failed != nil {
-		if b.config.Failed(err) {
-			return failure
-		}
-		return success
-	}
 	var status *StatusError
-	if errors.As(err, &status) && status.Code == http.StatusTooManyRequests {
-		return unknown
+	switch {
+	case b.config.Failed != nil && b.config.Failed(err):
+		return failure
+	case errors.As(err, &status) && status.Code == http.StatusTooManyRequests:
+		return throttled
+	case b.config.Failed != nil, callerror.IsAnswer(err):
+		return success
 	}
 	return failure
 }

@@ -4,6 +4,9 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
+
+	"github.com/parley-go/parley/internal/callerror"
 )
 
 // Tried remembers the backends that the attempts of one request were sent to, so that each
@@ -12,8 +15,9 @@ import (
 //
 // Once every backend has been tried, all may be chosen again.
 type Tried struct {
-	mu       sync.Mutex
-	backends *[]*backend // a pointer keeps Tried comparable
+	mu         sync.Mutex
+	backends   *[]*backend // a pointer keeps Tried comparable
+	hasUntried atomic.Bool // as of the latest Pick
 }
 
 // add adds a backend and reports whether it was new.
@@ -48,17 +52,23 @@ func (t *Tried) containsAll(backends []*backend) bool {
 	return !slices.ContainsFunc(backends, func(be *backend) bool { return !t.contains(be) })
 }
 
-type triedKey struct{}
+// A triedPool tells package retry whether another attempt would go to another backend.
+type triedPool struct{ tried Tried }
+
+// HasUntried implements callerror.Pool.
+func (p *triedPool) HasUntried() bool { return p.tried.hasUntried.Load() }
 
 // WithTried returns a context with a new [Tried]. RoundTripper sends each request with this
 // context to a different backend. Call it once for each request, before its first attempt.
 func WithTried(ctx context.Context) context.Context {
-	return context.WithValue(ctx, triedKey{}, new(Tried))
+	return context.WithValue(ctx, callerror.PoolKey{}, new(triedPool))
 }
 
 // TriedFrom returns the Tried that WithTried added to the context. It returns nil, which is
 // valid in a Request, if there is none.
 func TriedFrom(ctx context.Context) *Tried {
-	t, _ := ctx.Value(triedKey{}).(*Tried)
-	return t
+	if pool, ok := ctx.Value(callerror.PoolKey{}).(*triedPool); ok {
+		return &pool.tried
+	}
+	return nil
 }

@@ -3,176 +3,109 @@ package retry
 import (
 	"context"
 	"errors"
-	"io"
-	"net/http"
-	"reflect"
+	"sync/atomic"
 	"time"
-
-	"github.com/parley-go/parley/internal/httpwrap"
 )
 
 // errAttemptTimeout is the cause of the context of an attempt that exceeded
 // AttemptTimeout.
 var errAttemptTimeout = errors.New("retry: attempt exceeded AttemptTimeout")
 
-// An attemptContext is the context of an attempt with a timeout. context.WithTimeout does
-// not fit, because the timeout must not apply to a body that is read after the attempt.
-// After the timeout, Err returns DeadlineExceeded, as with context.WithTimeout. A breaker
-// therefore counts a failure and not a cancellation by the caller.
+// An attemptContext is the context of an attempt whose result may outlive it. Unlike that of
+// context.WithTimeout, its timeout can be stopped. After the timeout, Err returns
+// DeadlineExceeded, so that a breaker counts a failure and not a cancellation by the caller.
 type attemptContext struct {
-	context.Context
-	parent context.Context
+	parent      context.Context
+	own         context.Context
+	cancelCause context.CancelCauseFunc
+	timer       *time.Timer               // nil without a timeout
+	deadline    atomic.Pointer[time.Time] // nil if Deadline does not report the timeout
+	state       atomic.Int32
 }
 
-// newAttemptContext returns a context that ends after the timeout, unless stopTimer is
-// called before. A timeout of 0 means that there is none. Like Timer.Stop, stopTimer returns
-// false if it is too late.
-func newAttemptContext(parent context.Context, timeout time.Duration) (ctx context.Context, stopTimer func() bool, cancel func()) {
-	ctx, cancelCause := context.WithCancelCause(parent)
-	cancel = func() { cancelCause(nil) }
-	if timeout == 0 {
-		return ctx, func() bool { return true }, cancel
+// The states of an attemptContext.
+const (
+	unwatched int32 = iota // Done has not been called
+	watched                // Done has returned the channel of own
+	forwarded              // all methods ask the parent
+)
+
+// newAttemptContext returns a context that ends after the timeout, unless stopTimeout is
+// called before. A timeout of 0 means that there is none.
+func newAttemptContext(parent context.Context, timeout time.Duration) *attemptContext {
+	c := &attemptContext{parent: parent}
+	c.own, c.cancelCause = context.WithCancelCause(parent)
+	if timeout > 0 {
+		c.timer = time.AfterFunc(timeout, func() { c.cancelCause(errAttemptTimeout) })
 	}
-	timer := time.AfterFunc(timeout, func() { cancelCause(errAttemptTimeout) })
-	return attemptContext{ctx, parent}, timer.Stop, cancel
+	return c
+}
+
+// reportDeadline makes Deadline return deadline until the timeout is stopped.
+func (c *attemptContext) reportDeadline(deadline time.Time) { c.deadline.Store(&deadline) }
+
+// stopTimeout stops the timeout. Like Timer.Stop, it returns false if it is too late.
+func (c *attemptContext) stopTimeout() bool {
+	c.deadline.Store(nil)
+	return c.timer == nil || c.timer.Stop()
+}
+
+func (c *attemptContext) cancel() {
+	c.stopTimeout()
+	c.cancelCause(nil)
+}
+
+// endWithParent says that nothing will call cancel. If nothing waits for the context either,
+// the parent need not keep it in memory.
+func (c *attemptContext) endWithParent() {
+	if c.state.CompareAndSwap(unwatched, forwarded) {
+		c.cancel()
+	}
+}
+
+// watch returns the context to wait for.
+func (c *attemptContext) watch() context.Context {
+	c.state.CompareAndSwap(unwatched, watched)
+	if c.state.Load() == forwarded {
+		return c.parent
+	}
+	return c.own
+}
+
+// Done implements context.Context.
+func (c *attemptContext) Done() <-chan struct{} { return c.watch().Done() }
+
+// AfterFunc lets package context derive contexts without a goroutine for each.
+func (c *attemptContext) AfterFunc(f func()) (stop func() bool) {
+	return context.AfterFunc(c.watch(), f)
+}
+
+// Deadline implements context.Context.
+func (c *attemptContext) Deadline() (time.Time, bool) {
+	deadline, ok := c.parent.Deadline()
+	if own := c.deadline.Load(); own != nil && (!ok || own.Before(deadline)) {
+		return *own, true
+	}
+	return deadline, ok
 }
 
 // Err implements context.Context.
-func (c attemptContext) Err() error {
-	err := c.Context.Err()
-	if err != nil && context.Cause(c.Context) == errAttemptTimeout {
+func (c *attemptContext) Err() error {
+	switch err := c.own.Err(); {
+	case c.state.Load() == forwarded:
+		return c.parent.Err()
+	case err != nil && context.Cause(c.own) == errAttemptTimeout:
 		return context.DeadlineExceeded
-	}
-	return err
-}
-
-// Value asks the parent, and not the embedded context. Otherwise package context would
-// attach derived contexts to the embedded one, and they would report Canceled after a
-// timeout.
-func (c attemptContext) Value(key any) any { return c.parent.Value(key) }
-
-// AfterFunc lets package context derive contexts without a goroutine for each.
-func (c attemptContext) AfterFunc(f func()) (stop func() bool) {
-	return context.AfterFunc(c.Context, f)
-}
-
-// callWithTimeout calls f with a context that ends after the timeout. If f returns a stream
-// or another value that still needs the context, the timeout stops when f returns. If the
-// timeout has already passed, callWithTimeout closes that value.
-func callWithTimeout[T any](ctx context.Context, timeout time.Duration, f func(ctx context.Context) (T, error)) (value T, err error) {
-	if !mayUseContext(reflect.TypeFor[T]()) { // some clients obey only a context with a deadline
-		ctx, cancel := context.WithTimeout(ctx, timeout)
-		defer cancel()
-		return f(ctx)
-	}
-	ctx, stopTimer, cancel := newAttemptContext(ctx, timeout)
-	succeeded := false
-	defer func() {
-		stopTimer()
-		if succeeded {
-			cancelAfterUse(value, cancel)
-		} else {
-			cancel()
-		}
-	}()
-	value, err = f(ctx)
-	if err == nil && !stopTimer() && usesContext(value) {
-		closeValue(value)
-		var zero T
-		return zero, context.DeadlineExceeded
-	}
-	succeeded = err == nil
-	return value, err
-}
-
-// cancelAfterUse cancels the context of a call when its result, value, no longer needs it.
-// If that moment is unknown, as for a stream, the context ends with its parent.
-func cancelAfterUse(value any, cancel func()) {
-	if resp, ok := value.(*http.Response); ok && resp != nil {
-		httpwrap.OnBodyEnd(resp, func(error) { cancel() })
-	} else if !usesContext(value) {
-		cancel()
+	default:
+		return err
 	}
 }
 
-// usesContext reports whether a value may still need the context of the call that has
-// returned it. Examples are the readers and streams of database clients, and structs that
-// contain one. In an *sql.Tx or *sql.Row, these fields are not exported. For an unexported
-// field, usesContext checks only the type, because another goroutine may be changing the
-// value.
-func usesContext(value any) bool {
-	if isStream(value) {
-		return true
+// Value asks the parent if there is a timeout. Otherwise package context would attach derived
+// contexts to own, and they would report Canceled after the timeout.
+func (c *attemptContext) Value(key any) any {
+	if c.timer != nil || c.state.Load() == forwarded {
+		return c.parent.Value(key)
 	}
-	v := reflect.Indirect(reflect.ValueOf(value))
-	if v.Kind() != reflect.Struct {
-		return false
-	}
-	for i := range v.NumField() {
-		field := v.Type().Field(i)
-		if field.IsExported() && isStream(v.Field(i).Interface()) || !field.IsExported() && isStreamType(field.Type) {
-			return true
-		}
-	}
-	return false
-}
-
-// mayUseContext reports whether usesContext can be true for a value of this type.
-func mayUseContext(t reflect.Type) bool {
-	mayBeStream := func(t reflect.Type) bool { return t.Kind() == reflect.Interface || isStreamType(t) }
-	return mayBeStream(t) || hasField(t, mayBeStream)
-}
-
-// hasField reports whether t is a struct, or a pointer to one, with a field of a matching type.
-func hasField(t reflect.Type, matches func(reflect.Type) bool) bool {
-	if t.Kind() == reflect.Pointer {
-		t = t.Elem()
-	}
-	for i := 0; t.Kind() == reflect.Struct && i < t.NumField(); i++ {
-		if matches(t.Field(i).Type) {
-			return true
-		}
-	}
-	return false
-}
-
-// isReader reports whether t is an io.Reader. One that knows its length is in memory and does not count.
-func isReader(t reflect.Type) bool {
-	return implements[io.Reader](t) && !implements[interface{ Len() int }](t)
-}
-
-func isStream(value any) bool {
-	v := reflect.ValueOf(value)
-	if !v.IsValid() || v.IsZero() {
-		return false
-	}
-	return isStreamType(v.Type())
-}
-
-func isStreamType(t reflect.Type) bool {
-	return t.Kind() == reflect.Chan || t.Kind() == reflect.Func ||
-		isReader(t) || hasField(t, isReader) || t.Kind() == reflect.Slice && isReader(t.Elem()) ||
-		implements[io.Closer](t) ||
-		implements[interface{ CloseSend() error }](t) // a gRPC stream
-}
-
-// implements is like Type.Implements, which takes microseconds for a type with many methods.
-func implements[I any](t reflect.Type) bool {
-	if t.Kind() == reflect.Interface {
-		return t.Implements(reflect.TypeFor[I]())
-	}
-	_, ok := reflect.Zero(t).Interface().(I)
-	return ok
-}
-
-// closeValue closes a value that is not returned, if it can be closed.
-func closeValue(value any) {
-	switch v := value.(type) {
-	case *http.Response:
-		if v.Body != nil {
-			_ = v.Body.Close()
-		}
-	case io.Closer:
-		_ = v.Close()
-	}
+	return c.own.Value(key)
 }

@@ -13,6 +13,8 @@
 //
 //   - [Do] calls a function again if it fails. [Run] is for functions that return only an
 //     error, and [Attempts] does the same as a loop.
+//   - [Open] and [OpenHedged] are for results that are used after the function has returned,
+//     such as rows, transactions and streams.
 //   - [RoundTripper] repeats HTTP requests that are safe to repeat, and respects
 //     Retry-After.
 //   - [Hedge], [RunHedged] and [HedgeRoundTripper] make a call a second time if the first

@@ -27,8 +27,8 @@ type Policy struct {
 	// Default: no limit.
 	MaxElapsed time.Duration
 	// AttemptTimeout is the timeout of each attempt. Without it, one attempt that hangs
-	// uses up the time of all others. It does not limit how long the result is read
-	// after the attempt. Default: no timeout.
+	// uses up the time of all others. It does not limit how long the result of [Open] or
+	// [RoundTripper] is read after the attempt. Default: no timeout.
 	AttemptTimeout time.Duration
 	// MaxRetryAfter is the longest wait that a service may ask for, with [After] or in
 	// a header. If it asks for more, there is no other attempt. Default 5 min.
@@ -115,7 +115,7 @@ func (p *Policy) hintOf(err error) hint {
 	h := hintOf(err)
 	if p.RetryAfter != nil && !h.permanent {
 		if wait := p.RetryAfter(withoutHint(err)); wait > 0 {
-			return hint{hasWait: true, wait: wait, addBackoff: true}
+			return hint{hasWait: true, wait: wait, addBackoff: true, ofBackend: h.ofBackend || isBackendStatus(err), conflict: h.conflict}
 		}
 	}
 	return h

@@ -28,18 +28,20 @@ import (
 //   - all others only if the failed attempt never reached the server, because the
 //     connection was refused, or the TLS handshake timed out, for example.
 //
-// A request with a body also needs GetBody, which http.NewRequest sets for the usual kinds
-// of bodies. Requests that cannot be sent, because of an invalid header for example, are
-// not repeated.
+// Once an attempt has begun to read the body of a request, another one needs GetBody, which
+// http.NewRequest sets for bodies in memory. Requests that cannot be sent, because of an invalid
+// header for example, are not repeated.
 //
 // Policy.Retryable gets responses with a status of 400 and above as a *[StatusError]. By
 // default, RoundTripper repeats requests after connection errors and after the statuses
-// 408, 425, 429, 502, 503 and 504. After the last attempt, the caller gets the response
-// with its body.
+// 408, 425, 429, 502, 503 and 504. It repeats them after 409 if the server sends Retry-After, or
+// if an earlier attempt with the same idempotency key may still be running. After the last
+// attempt, the caller gets the response with its body.
 //
 // If the server sends Retry-After, the client waits that long plus the back-off of the
 // policy. If it sends grpc-retry-pushback-ms, the client waits exactly that long, or
-// does not try again if the value is negative.
+// does not try again if the value is negative. Within lb.AvoidTried, the client goes on to
+// another backend instead of waiting; docs/resilience.md has the details.
 //
 // Policy.AttemptTimeout ends when the header of the response has arrived. It does not
 // limit the time to read the body. If the policy is invalid, every request fails with
@@ -52,6 +54,9 @@ func RoundTripper(p Policy, next http.RoundTripper) http.RoundTripper {
 // and sends it again if the response takes long; see [Hedge]. If next is nil, it uses
 // http.DefaultTransport. It repeats requests with an idempotent method or an idempotency
 // key, by default after the same errors as [RoundTripper].
+//
+// Two calls that make the same change can conflict. If one of them gets the status 404, 409, 410,
+// 412 or 423, the round tripper waits for the answer to the other.
 //
 // To use both, put the hedges inside the retries:
 //
@@ -78,15 +83,19 @@ func (t *retryTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		closeRequestBody(req)
 		return nil, err
 	}
+	sent, bodies := httpwrap.NewBodies(sent)
+	defer bodies.Release()
 	for {
 		resp, cancel, err := t.sendOnce(sent)
 		failure := responseError(resp, err)
-		if failure == nil || !repeatable(sent, failure) {
+		if failure == nil || !bodies.CanRepeat() || !repeatable(sent, failure) {
 			return responseForCaller(resp, req, cancel), err
 		}
-		wait, stopErr := s.nextWait(ctx, p, failure)
+		wait, stopErr := s.nextWait(ctx, p, s.withRequestHint(sent, failure))
 		if stopErr == nil {
-			sent, stopErr = withNewBody(sent)
+			if sent, err = bodies.Repeat(); err != nil {
+				stopErr = s.exhausted(withoutHint(failure), err)
+			}
 		}
 		if stopErr != nil {
 			if resp != nil {
@@ -104,12 +113,23 @@ func (t *retryTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 }
 
+// withRequestHint marks the failures that allow another attempt only for this kind of request.
+func (s *series) withRequestHint(req *http.Request, failure error) error {
+	if statusOf(failure) == http.StatusConflict && hasKeyHeader(req) && s.progress == maybeSent {
+		return &hintedError{err: failure, hint: hint{conflict: true}} // the earlier attempt may still run
+	}
+	if e, ok := callerror.Find[*httpwrap.RequestError](failure); ok && e.Timeout() && idempotent(req) {
+		return &hintedError{err: failure, hint: hint{hasWait: true, addBackoff: true}} // a new body may be faster
+	}
+	return failure
+}
+
 // sendOnce makes one attempt. If there is a response, cancel must be called when its body
 // is no longer needed.
 func (t *retryTransport) sendOnce(req *http.Request) (resp *http.Response, cancel func(), err error) {
-	ctx, stopTimer, cancel := newAttemptContext(req.Context(), t.policy.AttemptTimeout)
+	ctx := newAttemptContext(req.Context(), t.policy.AttemptTimeout)
+	cancel = ctx.cancel
 	defer func() {
-		stopTimer()
 		if resp == nil {
 			cancel()
 		}
@@ -121,7 +141,7 @@ func (t *retryTransport) sendOnce(req *http.Request) (resp *http.Response, cance
 	if resp.Body == nil { // a RoundTripper must set it, but http.Client accepts nil, too
 		resp.Body = http.NoBody
 	}
-	if !stopTimer() { // the context has ended, so the body cannot be read
+	if !ctx.stopTimeout() { // the context has ended, so the body cannot be read
 		_ = resp.Body.Close()
 		return nil, cancel, context.DeadlineExceeded
 	}
@@ -151,7 +171,7 @@ func (t *retryTransport) sendAndTrace(ctx context.Context, req *http.Request) (*
 func responseForCaller(resp *http.Response, req *http.Request, cancel func()) *http.Response {
 	if resp != nil {
 		resp.Request = req
-		httpwrap.OnBodyEnd(resp, func(error) { cancel() })
+		httpwrap.CancelAfterBody(resp, cancel)
 	}
 	return resp
 }
@@ -183,7 +203,7 @@ func (t *hedgeTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		attempt := sent
 		if !firstSent.CompareAndSwap(false, true) {
 			var err error
-			if attempt, err = withNewBody(sent); err != nil {
+			if attempt, err = httpwrap.WithNewBody(sent); err != nil {
 				return nil, err
 			}
 		}
@@ -191,7 +211,11 @@ func (t *hedgeTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 		if err != nil {
 			return nil, err
 		}
-		return resp, responseError(resp, nil)
+		failure := responseError(resp, nil)
+		if !safeMethod(sent.Method) && isConflictStatus(failure) {
+			failure = &hintedError{err: failure, hint: hint{conflict: true}}
+		}
+		return resp, failure
 	})
 	if firstSent.CompareAndSwap(false, true) {
 		closeRequestBody(req)
@@ -205,9 +229,6 @@ func (t *hedgeTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // repeatable reports whether it is safe to send a request again that failed with err.
 func repeatable(req *http.Request, err error) bool {
-	if !canSendBodyAgain(req) {
-		return false
-	}
 	return idempotent(req) || progressOf(req.Context(), err) != maybeSent
 }
 
@@ -216,11 +237,14 @@ func canSendBodyAgain(req *http.Request) bool {
 }
 
 // idempotent reports whether the server does the work of a request only once, even if it is
-// sent twice. The headers are those that http.Transport looks for.
-func idempotent(req *http.Request) bool {
+// sent twice.
+func idempotent(req *http.Request) bool { return hasKeyHeader(req) || idempotentMethod(req.Method) }
+
+// hasKeyHeader looks for the same headers as http.Transport.
+func hasKeyHeader(req *http.Request) bool {
 	_, hasKey := req.Header[KeyHeader]
 	_, hasOtherKey := req.Header[otherKeyHeader]
-	return hasKey || hasOtherKey || idempotentMethod(req.Method)
+	return hasKey || hasOtherKey
 }
 
 // idempotentMethod reports whether repeating a request has no further effect (RFC 9110,
@@ -255,20 +279,6 @@ func withKeyHeader(req *http.Request) (*http.Request, error) {
 	}
 	keyed.Header.Set(KeyHeader, formatKey(key))
 	return keyed, nil
-}
-
-// withNewBody returns the request with a new body for the next attempt.
-func withNewBody(req *http.Request) (*http.Request, error) {
-	if req.GetBody == nil {
-		return req, nil
-	}
-	body, err := req.GetBody()
-	if err != nil {
-		return nil, fmt.Errorf("retry: request body cannot be sent again: %w", err)
-	}
-	repeated := req.WithContext(req.Context())
-	repeated.Body = body
-	return repeated, nil
 }
 
 // closeRequestBody closes the body of a request that is not sent, as a RoundTripper

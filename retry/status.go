@@ -36,19 +36,51 @@ func retryableStatus(code int) bool {
 }
 
 // Retryable is the default for the field Retryable of [Policy] and [HedgePolicy]. It is
-// true for every error, with two exceptions: a [StatusError] whose status is not 408, 425,
-// 429, 502, 503 or 504, and a server with an invalid certificate. Call it in a function of
-// your own to add to this rule:
+// true for every error, with these exceptions:
+//
+//   - a [StatusError] whose status is not 408, 425, 429, 502, 503 or 504, or 409 with Retry-After
+//   - an error with a transport.Code, which is the answer of a service that works
+//   - an invalid certificate, unless a balancer of package lb has another backend to try
+//
+// Call it in a function of your own to add to this rule:
 //
 //	policy.Retryable = func(err error) bool {
 //		return retry.Retryable(err) && !errors.Is(err, ErrNotFound)
 //	}
 func Retryable(err error) bool {
 	if status, ok := callerror.Find[*StatusError](err); ok {
-		return retryableStatus(status.Code)
+		return retryableStatus(status.Code) || status.Code == http.StatusConflict && status.Header.Get("Retry-After") != ""
+	}
+	if callerror.IsAnswer(err) {
+		return false
 	}
 	_, ok := callerror.Find[*tls.CertificateVerificationError](err)
-	return !ok
+	return !ok || callerror.IsOfOneBackend(err)
+}
+
+// statusOf returns the status of the StatusError in err, or 0.
+func statusOf(err error) int {
+	if status, ok := callerror.Find[*StatusError](err); ok {
+		return status.Code
+	}
+	return 0
+}
+
+// isBackendStatus reports whether err is a status that other backends need not answer with. A
+// conflict is about data that all of them share.
+func isBackendStatus(err error) bool {
+	status := statusOf(err)
+	return status != 0 && status != http.StatusConflict
+}
+
+// isConflictStatus reports whether err is what a server answers if it is asked for a change that
+// it has already made, or is making.
+func isConflictStatus(err error) bool {
+	switch statusOf(err) {
+	case http.StatusNotFound, http.StatusConflict, http.StatusGone, http.StatusPreconditionFailed, http.StatusLocked:
+		return true
+	}
+	return false
 }
 
 // responseError returns the error of a round trip. If the response has a status of 400
@@ -63,10 +95,10 @@ func responseError(resp *http.Response, err error) error {
 		if !ok {
 			return Permanent(statusErr)
 		}
-		return After(statusErr, wait)
+		return After(callerror.BackendWait(statusErr), wait)
 	}
 	if wait, ok := parseRetryAfter(resp.Header.Get("Retry-After"), resp.Header.Get("Date"), time.Now()); ok {
-		return &hintedError{err: statusErr, hint: hint{hasWait: true, wait: wait, addBackoff: true}}
+		return &hintedError{err: statusErr, hint: hint{hasWait: true, wait: wait, addBackoff: true, ofBackend: isBackendStatus(statusErr)}}
 	}
 	return statusErr
 }

@@ -15,8 +15,7 @@ import (
 	"github.com/parley-go/parley/internal/httpwrap"
 )
 
-// The transports for HTTP/1 and HTTP/2 refuse different requests, in different words. This test
-// fails if a new version of Go changes the words.
+// The transports for HTTP/1 and HTTP/2 refuse different requests.
 func TestRequestsThatATransportRefuses(t *testing.T) {
 	handler := func(_ http.ResponseWriter, r *http.Request) { _, _ = io.Copy(io.Discard, r.Body) }
 	http1, http2 := httptest.NewServer(http.HandlerFunc(handler)), serve(t, handler)
@@ -28,12 +27,16 @@ func TestRequestsThatATransportRefuses(t *testing.T) {
 		change  func(*http.Request)
 	}{
 		"body too short":      {servers{http1}, func(r *http.Request) { r.ContentLength = 100 }},
+		"body already read":   {servers{http1}, func(r *http.Request) { r.Body, r.GetBody = io.NopCloser(strings.NewReader("")), nil }},
 		"file too short":      {servers{http1}, func(r *http.Request) { r.Body = file{strings.NewReader("x")} }},
 		"body too long":       {servers{http2}, func(r *http.Request) { r.ContentLength = 2 }},
 		"length without body": {servers{http1}, func(r *http.Request) { r.Body, r.GetBody = nil, nil }},
 		"trailer value":       {both, func(r *http.Request) { r.Trailer = http.Header{"Sum": {"a\nb"}} }},
 		"trailer name":        {both, func(r *http.Request) { r.Trailer, r.ContentLength = http.Header{"Content-Length": {"1"}}, -1 }},
-		"query":               {servers{http1}, func(r *http.Request) { r.URL.RawQuery = "q=a\nb" }},
+		"relative path":       {servers{http2}, func(r *http.Request) { r.URL = r.URL.JoinPath("books") }},
+		"opaque URL":          {servers{http2}, func(r *http.Request) { r.URL.Opaque = "books" }},
+		"IDNA host":           {both, func(r *http.Request) { r.Host = "xn--ü.test" }},
+		"query":               {both, func(r *http.Request) { r.URL.RawQuery = "q=a\nb" }},
 		"Host":                {servers{http2}, func(r *http.Request) { r.Host = "a b" }},
 		"Connection":          {servers{http2}, func(r *http.Request) { r.Header.Set("Connection", "x") }},
 		"Transfer-Encoding":   {servers{http2}, func(r *http.Request) { r.Header.Set("Transfer-Encoding", "x") }},

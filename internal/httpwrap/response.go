@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"reflect"
 	"sync"
 )
 
@@ -20,6 +21,22 @@ func OnBodyEnd(resp *http.Response, end func(error)) {
 		end(nil)
 		return
 	}
+	wrapBody(resp, end)
+}
+
+// CancelAfterBody is OnBodyEnd for the function that cancels the request. In HTTP/2, trailers
+// that were not announced can follow a header that announces no content. So it waits unless the
+// stream has ended with the header. The body of such a stream is a value without any state.
+func CancelAfterBody(resp *http.Response, cancel func()) {
+	end := func(error) { cancel() }
+	if resp.ProtoMajor == 2 && resp.Body != nil && reflect.TypeOf(resp.Body).Size() > 0 {
+		wrapBody(resp, end)
+	} else {
+		OnBodyEnd(resp, end)
+	}
+}
+
+func wrapBody(resp *http.Response, end func(error)) {
 	once := sync.Once{}
 	body := responseBody{resp.Body, func(err error) { once.Do(func() { end(err) }) }}
 	connection, upgraded := resp.Body.(io.ReadWriteCloser)
@@ -37,7 +54,7 @@ func hasBody(resp *http.Response) bool {
 	switch code := resp.StatusCode; {
 	case code == http.StatusSwitchingProtocols:
 		return true
-	case resp.Body == http.NoBody, resp.ContentLength == 0 && resp.ProtoMajor == 2,
+	case resp.Body == http.NoBody, resp.ContentLength == 0 && resp.ProtoMajor == 2 && len(resp.Trailer) == 0,
 		code >= 100 && code < 200, code == http.StatusNoContent, code == http.StatusNotModified:
 		return false
 	}

@@ -47,8 +47,16 @@ func (w Writer) CloseNotify() <-chan bool {
 // A StatusWriter remembers the status of a response.
 type StatusWriter struct {
 	Writer
-	status int
+	// OnStream is called once if the client gets its answer while the handler is running: the
+	// handler flushes, takes over the connection, or writes more than a server buffers.
+	OnStream func()
+
+	status  int
+	written int
 }
+
+// bufferedBytes is how much of a response the servers of net/http buffer.
+const bufferedBytes = 4 << 10
 
 // NewStatusWriter returns a StatusWriter that writes to w.
 func NewStatusWriter(w http.ResponseWriter) *StatusWriter { return &StatusWriter{Writer: Writer{w}} }
@@ -76,13 +84,50 @@ func (w *StatusWriter) Write(p []byte) (int, error) {
 	if w.status == 0 {
 		w.status = http.StatusOK
 	}
+	if w.written += len(p); w.written > bufferedBytes {
+		w.beginStream()
+	}
 	return w.ResponseWriter.Write(p)
 }
 
 // ReadFrom lets the server send a file without copying it through the process.
 func (w *StatusWriter) ReadFrom(r io.Reader) (int64, error) {
-	if w.status == 0 {
-		w.status = http.StatusOK
+	// The beginning goes through Write, because r may fail before there is an answer.
+	first, err := io.CopyN(struct{ io.Writer }{w}, r, bufferedBytes+1)
+	if err == io.EOF {
+		return first, nil
+	} else if err != nil {
+		return first, err
 	}
-	return io.Copy(w.ResponseWriter, r)
+	rest, err := io.Copy(w.ResponseWriter, r)
+	return first + rest, err
+}
+
+// FlushError sends the header and what is buffered.
+func (w *StatusWriter) FlushError() error {
+	err := w.Writer.FlushError()
+	if err == nil {
+		w.beginStream()
+	}
+	return err
+}
+
+// Flush is FlushError for handlers that use http.Flusher.
+func (w *StatusWriter) Flush() { _ = w.FlushError() }
+
+// Hijack lets the handler take over the connection.
+func (w *StatusWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
+	conn, buffered, err := w.Writer.Hijack()
+	if err == nil {
+		w.beginStream()
+	}
+	return conn, buffered, err
+}
+
+func (w *StatusWriter) beginStream() {
+	w.status = w.Status()
+	if onStream := w.OnStream; onStream != nil {
+		w.OnStream = nil
+		onStream()
+	}
 }

@@ -1,0 +1,42 @@
+package lb
+
+import "sync/atomic"
+
+// throttling makes LeastConnections and PowerOfTwo avoid a backend that answers 429. Such a
+// backend has no calls in flight, and would otherwise attract them.
+type throttling struct {
+	consecutive atomic.Int64 // throttled calls since the last success
+	avoidUntil  atomic.Int64 // on the balancer's clock; 0 if the backend is not avoided
+}
+
+const (
+	// The time is short at first, because a single 429 may be meant for a single user.
+	firstAvoidance    = 1e6 // ns
+	maxAvoidDoublings = 10  // about a second
+	avoidedLoad       = 1e9 // more than any real load
+)
+
+func (t *throttling) record(b *Balancer, o outcome) {
+	if o == throttled {
+		doublings := min(t.consecutive.Add(1)-1, maxAvoidDoublings)
+		t.avoidUntil.Store(b.now() + int64(firstAvoidance)<<doublings)
+	} else if o == success && t.avoidUntil.Load() != 0 {
+		t.consecutive.Store(0)
+		t.avoidUntil.Store(0)
+	}
+}
+
+// extraLoad returns what to add to the load of a backend that is avoided.
+func (be *backend) extraLoad() float64 {
+	if be.throttling.avoidUntil.Load() == 0 { // a cheap check that the compiler inlines
+		return 0
+	}
+	return be.extraLoadNow()
+}
+
+func (be *backend) extraLoadNow() float64 {
+	if be.balancer.now() < be.throttling.avoidUntil.Load() {
+		return avoidedLoad
+	}
+	return 0
+}
