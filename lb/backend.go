@@ -92,6 +92,7 @@ type backend struct {
 	// The fields that every call changes. The padding keeps the fields below, which
 	// every Pick reads, on another cache line.
 	inFlight      atomic.Int64
+	streams       atomic.Int64 // calls in flight that have been answered
 	latency       latencyEstimate
 	failures      atomic.Uint32 // in a row
 	throttling    throttling

@@ -27,6 +27,15 @@ func (s *snapshot) choose(b *Balancer, r *Request, now int64) *backend {
 // load returns the calls in flight to a backend, divided by its share.
 func (e *aliasEntry) load() float64 { return float64(e.backend.inFlight.Load()) * e.loadPerCall }
 
+// loadAmongStreams is load for backends that have up to mostStreams open streams. A call that waits
+// for its answer outweighs all of these. Otherwise a backend that hangs would get calls until it
+// had as many as the others have streams.
+func (e *aliasEntry) loadAmongStreams(mostStreams int64) float64 {
+	inFlight := e.backend.inFlight.Load()
+	waiting := max(inFlight-e.backend.streams.Load(), 0)
+	return float64(inFlight+waiting*mostStreams) * e.loadPerCall
+}
+
 // lessLoadedOfTwo draws two backends and returns the one with the lower load.
 func (s *snapshot) lessLoadedOfTwo(random uint64) *backend {
 	i, j := s.aliases.drawTwo(random)
@@ -59,8 +68,10 @@ func (s *snapshot) lowestLatencyOfFour(b *Balancer, now int64) *backend {
 	drawn[0], drawn[1] = s.aliases.drawTwo(b.random())
 	drawn[2], drawn[3] = s.aliases.drawTwo(b.random())
 	var expected [4]prediction
+	var mostStreams int64
 	lowest := math.Inf(1)
 	for i, index := range drawn {
+		mostStreams = max(mostStreams, s.aliases[index].backend.streams.Load())
 		expected[i] = s.aliases[index].backend.latency.predict(now)
 		if expected[i].known {
 			lowest = min(lowest, expected[i].latency)
@@ -75,7 +86,7 @@ func (s *snapshot) lowestLatencyOfFour(b *Balancer, now int64) *backend {
 		if !e.known {
 			e.latency = max(e.latency, lowest) // an unknown latency counts as the lowest known one
 		}
-		cost := e.latency * e.failureFactor * (s.aliases[index].load() + 1)
+		cost := e.latency * e.failureFactor * (s.aliases[index].loadAmongStreams(mostStreams) + 1)
 		// Costs within 5% count as equal. Otherwise a backend that has recovered would always lose,
 		// because its averages only approach those of the others.
 		if cost < 0.95*lowestCost {

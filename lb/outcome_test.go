@@ -161,3 +161,14 @@ func TestErrNoBackendsIsSafeToRepeat(t *testing.T) {
 	require.ErrorAs(t, fmt.Errorf("call: %w", lb.ErrNoBackends), &notSent)
 	require.True(t, notSent.NotSent())
 }
+
+func TestOpenStreamsDoNotHideABackendThatHangs(t *testing.T) {
+	b := newBalancer(t, lb.Config{Seed: 1}, backends(3)...)
+	for range 300 {
+		if p := pick(t, b, lb.Request{}); p.Backend().Name != "b0" {
+			p.Answered()
+		}
+	}
+	require.Less(t, status(t, b, "b0").InFlight, 5)
+	require.InDelta(t, 150, status(t, b, "b1").InFlight, 15, "the streams are balanced")
+}

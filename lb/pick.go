@@ -105,6 +105,7 @@ func (p *Pick) Backend() Backend {
 func (p *Pick) Answered() {
 	if p.backend != nil && p.backend.balancer.measuresLatency && p.answered == 0 && p.version != 0 {
 		p.answered = p.backend.balancer.now()
+		p.backend.streams.Add(1)
 	}
 }
 
@@ -131,6 +132,9 @@ func (p *Pick) end(ctx context.Context, err error) {
 	}
 	p.version = 0
 	b := be.balancer
+	if p.answered != 0 {
+		be.streams.Add(-1)
+	}
 	if b.countsInFlight {
 		be.endCall()
 	}
