@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
 
 	"github.com/parley-go/parley/quorum"
 )
@@ -148,6 +149,14 @@ func TestNoWrongBitGoesUnnoticed(t *testing.T) {
 	}
 }
 
+// Without a summary, only the free list shows that the other leaves are missing.
+func TestABucketThatPointsToOneOfItsLeavesIsALoss(t *testing.T) {
+	file := golden(t, "release2")
+	file[16439] ^= 4
+	_, damaged := scanDamaged(t, open(t, writeFile(t, file)))
+	require.Equal(t, []string{""}, damaged)
+}
+
 func requireWholeOrReported(t *testing.T, file []byte) {
 	path := writeFile(t, file)
 	s, err := Open(path, Config{})
@@ -197,6 +206,10 @@ func TestAnUndamagedFileIsNeverRebuilt(t *testing.T) {
 			b.writes = append(b.writes, w)
 		}
 		require.NoError(t, s.update(b.apply))
+		if round%5 == 0 {
+			require.NoError(t, s.Close())
+			updateLikeRelease2(t, s.path, func(tx *bbolt.Tx) error { return b.apply(tx, new(summary)) })
+		}
 		s = reopen(t, s)
 		require.Empty(t, damagedFiles(t, s), "round %d", round)
 	}

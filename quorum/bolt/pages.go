@@ -8,6 +8,7 @@ import (
 	"hash/fnv"
 	"io"
 	"math"
+	"slices"
 
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/quorum"
@@ -206,7 +207,7 @@ func decodeElements(page []byte) (elements []element, whole bool) {
 	return elements, whole && (len(elements) > 0 || len(bytes.TrimLeft(page[dataStart:], "\x00")) == 0)
 }
 
-// checkFreeList checks that no visited page counts as free, if the file has a free
+// checkFreeList checks that every page is either visited or free, if the file has a free
 // list. Call it after all walks.
 func (r *pageReader) checkFreeList() {
 	if r.freeList == noFreeList {
@@ -226,5 +227,8 @@ func (r *pageReader) checkFreeList() {
 	}
 	for i := range count {
 		r.claim(uint64At(ids, 8*i))
+	}
+	if i := slices.Index(r.visited[metaPages:], false); i >= 0 {
+		r.report(uint64(metaPages+i), "is neither in use nor free")
 	}
 }
