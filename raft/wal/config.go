@@ -30,6 +30,10 @@ type Config struct {
 	// Use large files to make Save faster, because it creates fewer of them. Open needs
 	// memory for one file.
 	SegmentSize int64
+	// DisableSnapshotCheck makes Open check only the beginning and the end of the newest
+	// snapshot. Set it if the state machine is on disk, so that a restart does not read the whole
+	// state. Other damage is then found when the snapshot is read, or by Verify.
+	DisableSnapshotCheck bool
 }
 
 func (c Config) withDefaults() (Config, error) {

@@ -63,7 +63,11 @@ func open(fs disk.FS, dir string, config Config) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	r, err := recoverDir(fs, dir, false)
+	check := checkNewest
+	if config.DisableSnapshotCheck {
+		check = checkLayout
+	}
+	r, err := recoverDir(fs, dir, check)
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}

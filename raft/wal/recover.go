@@ -18,8 +18,9 @@ import (
 
 // A recovery is what Open and Verify find in a directory. It only reads.
 type recovery struct {
-	fs  disk.FS
-	dir string
+	fs    disk.FS
+	dir   string
+	check snapshotCheck
 
 	segments      []segmentInfo
 	spareSegments []string
@@ -36,17 +37,25 @@ type recovery struct {
 	version   byte // of the segment that was read last
 }
 
-// recoverDir reads a directory. With checkAll, it checks all snapshots, otherwise only
-// the newest.
-func recoverDir(fs disk.FS, dir string, checkAll bool) (*recovery, error) {
-	r := &recovery{fs: fs, dir: dir, nextIndex: 1}
+// A snapshotCheck says how much of the snapshots a recovery reads.
+type snapshotCheck int
+
+const (
+	checkLayout snapshotCheck = iota // header and footer of the newest
+	checkNewest
+	checkAll
+)
+
+// recoverDir reads a directory.
+func recoverDir(fs disk.FS, dir string, check snapshotCheck) (*recovery, error) {
+	r := &recovery{fs: fs, dir: dir, check: check, nextIndex: 1}
 	if err := r.listFiles(); err != nil {
 		return nil, err
 	}
 	if err := r.readLog(); err != nil {
 		return nil, err
 	}
-	if err := r.chooseSnapshot(checkAll); err != nil {
+	if err := r.chooseSnapshot(); err != nil {
 		return nil, err
 	}
 	if err := r.checkNoGapAfterSnapshot(); err != nil {
@@ -285,13 +294,13 @@ func (r *recovery) apply(i int, b raft.Batch) {
 
 // chooseSnapshot finds the newest snapshot that is not damaged. If newer ones are
 // damaged, the log must have all entries that they contained.
-func (r *recovery) chooseSnapshot(checkAll bool) error {
+func (r *recovery) chooseSnapshot() error {
 	var chosen bool
 	var first error // the error of the newest snapshot
 	var needed uint64
 	good := r.snapshots[:0:0]
 	for _, s := range slices.Backward(r.snapshots) {
-		if chosen && !checkAll {
+		if chosen && r.check != checkAll {
 			good = append(good, s)
 			continue
 		}
@@ -337,6 +346,9 @@ func (r *recovery) checkSnapshot(s snapshotFile) (*snapshotLayout, error) {
 	l := reader.layout
 	if l.info.Index != s.index || l.info.Term != s.term {
 		return nil, &CorruptError{name, 0, fmt.Sprintf("it describes a snapshot at index %d and term %d", l.info.Index, l.info.Term)}
+	}
+	if r.check == checkLayout {
+		return l, nil
 	}
 	return l, l.verify(reader.file, name)
 }

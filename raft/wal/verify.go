@@ -43,7 +43,7 @@ func verify(files disk.FS, dir string) (Report, error) {
 		}
 		defer lock.Close()
 	}
-	r, err := recoverDir(files, dir, true)
+	r, err := recoverDir(files, dir, checkAll)
 	if err != nil {
 		return Report{}, err
 	}
