@@ -34,12 +34,16 @@ func certify(args []string, stdout, stderr io.Writer) error {
 		return err
 	}
 	if *dir == "" || flags.NArg() == 0 {
-		return usageError{errors.New("certify needs -dir FOLDER and the names of the nodes")}
+		return usageError{errors.New("certify needs -dir FOLDER, and after it the names of the nodes")}
 	}
-	if err := createCertificates(*dir, flags.Args()); err != nil {
+	names, err := parseNames(strings.ReplaceAll(strings.Join(flags.Args(), ","), ",,", ",")) // also "a, b" without quotes
+	if err != nil {
+		return usageError{err}
+	}
+	if err := createCertificates(*dir, names); err != nil {
 		return err
 	}
-	_, err := fmt.Fprintf(stdout, "%s contains certificates for %s. They are valid for one year.\n", *dir, strings.Join(flags.Args(), ", "))
+	_, err = fmt.Fprintf(stdout, "%s contains certificates for %s. They are valid for one year.\n", *dir, strings.Join(names, ", "))
 	return err
 }
 

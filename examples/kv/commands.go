@@ -93,6 +93,7 @@ func (c *commands) table() map[string]command {
 			"add":    {minArgs: 1, maxArgs: 1, run: withQuorumStore(nodesAdd)},
 			"remove": {minArgs: 1, maxArgs: 1, run: withQuorumStore(nodesRemove)},
 		}},
+		"backup": {run: withQuorumStore(backup)},
 		"session": {minArgs: 1, maxArgs: unlimited, subcommands: map[string]command{
 			"start": {maxArgs: 1, run: withQuorumStore(sessionStart)},
 			"end":   {run: withQuorumStore(sessionEnd)},

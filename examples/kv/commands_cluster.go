@@ -39,6 +39,19 @@ func changeNodes(r *request, s *quorumStore, add bool) error {
 	return nil
 }
 
+// backup replies with the path of a new copy of this node's data.
+func backup(r *request, s *quorumStore) error {
+	if s.data == nil {
+		return replyError("ERR this node was started without -data")
+	}
+	path, err := s.data.backup()
+	if err != nil {
+		return err
+	}
+	r.replyString(path)
+	return nil
+}
+
 // sessionStart begins a session for this connection, or continues the one of a token.
 func sessionStart(r *request, s *quorumStore) error {
 	session := new(quorum.Session)

@@ -17,6 +17,7 @@ func TestNodesAreAddedAndRemoved(t *testing.T) {
 	}
 	require.Contains(t, c.execute(t.Context(), "a", "NODES", "ADD", "d"), `-ERR gossip has not found node "d"`)
 	require.Contains(t, c.execute(t.Context(), "a", "NODES", "REMOVE", "b"), "-ERR each key needs 3 nodes")
+	require.Contains(t, c.execute(t.Context(), "a", "NODES", "REMOVE", "bb"), `-ERR there is no node "bb"`)
 
 	c.start(t, "d")
 	require.Eventually(t, func() bool { return slices.Contains(aliveNodes(c.nodes["a"].gossip), "d") }, time.Minute, time.Millisecond)
@@ -58,4 +59,13 @@ func TestClusterCommandsNeedTheirMode(t *testing.T) {
 	require.Equal(t, "-ERR this command needs -mode ap\r\n", c.execute(t.Context(), "a", "NODES", "ADD", "b"))
 	require.Equal(t, "-ERR this command needs -mode ap\r\n", c.execute(t.Context(), "a", "SESSION", "START"))
 	require.Regexp(t, "^-ERR unknown command", c.execute(t.Context(), "a", "CUT", "b"), "without -debug")
+}
+
+func TestNodeWithOtherReplicasIsRefusedAtOnce(t *testing.T) {
+	c := startQuorumCluster(t, "a")
+	c.names = []string{"a", "b"}
+	c.start(t, "b")
+	require.Eventually(t, func() bool { return slices.Contains(aliveNodes(c.nodes["a"].gossip), "b") }, time.Minute, time.Millisecond)
+	require.Regexp(t, "^-ERR .* start it with -replicas 1", c.execute(t.Context(), "a", "NODES", "ADD", "b"))
+	require.Regexp(t, "^-ERR .* without -data", c.execute(t.Context(), "a", "BACKUP"))
 }

@@ -52,11 +52,13 @@ type serveConfig struct {
 	insecure      bool
 	mode          string
 	dir           string
+	restored      bool
 	replicas      int
 	raft          raftConfig
 	reads         string
 	clients       int
 	timeout       time.Duration
+	drain         time.Duration
 	keepAlive     time.Duration
 	exitWithStdin bool
 	debug         bool
@@ -71,9 +73,9 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 	flags.StringVar(&c.address, "address", "", "`host:port` at which the other nodes reach this one")
 	flags.Var(&c.seeds, "seeds", "`nodes` that tell this one the addresses of all others: a=host:port,b=host:port; one is enough")
 	flags.Func("nodes", "`names` of the first nodes of a new cluster: a,b,c; must be the same on these nodes;\n"+
-		"leave it out on a node that you add later with NODES ADD", func(names string) error {
-		c.nodes = slices.Sorted(strings.SplitSeq(names, ","))
-		return nil
+		"leave it out on a node that you add later with NODES ADD", func(list string) (err error) {
+		c.nodes, err = parseNames(list)
+		return err
 	})
 	flags.Var(&c.peers, "peers", "all `nodes` with fixed addresses, instead of -address, -seeds and -nodes: a=host:port,b=host:port,c=host:port")
 	flags.StringVar(&c.certs, "certs", "", "`folder` with the certificate of this node, from kv certify")
@@ -82,14 +84,16 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 		"must be the same on all nodes")
 	flags.IntVar(&c.replicas, "replicas", 3, "-mode ap: `number` of nodes that store each key; must be the same on all nodes")
 	flags.StringVar(&c.dir, "data", "", "`folder` for the data of this node; without it, -mode ap keeps the data in memory")
+	flags.BoolVar(&c.restored, "restored", false, "-mode ap: the data is from a backup, so the node copies what it lacks before it counts")
 	flags.StringVar(&c.reads, "reads", readsIndex, "-mode cp: `method` index: a majority confirms the leader for every read; method lease is faster,\n"+
 		"but relies on clocks that run at the same speed; must be the same on all nodes")
-	flags.DurationVar(&c.raft.heartbeat, "heartbeat", 100*time.Millisecond, "-mode cp: `time` between two heartbeats of the leader; must be the same on all nodes")
-	flags.DurationVar(&c.raft.election, "election", time.Second, "-mode cp: `time` without a heartbeat until the nodes elect a new leader; must be the same on all nodes")
+	durationFlag(flags, &c.raft.heartbeat, "heartbeat", 100*time.Millisecond, "-mode cp: `time` between two heartbeats of the leader; must be the same on all nodes")
+	durationFlag(flags, &c.raft.election, "election", time.Second, "-mode cp: `time` without a heartbeat until the nodes elect a new leader; must be the same on all nodes")
 	flags.IntVar(&c.raft.snapshot, "snapshot", 100_000, "-mode cp: `number` of log entries between two snapshots")
 	flags.IntVar(&c.clients, "clients", defaults.maxClients, "largest `number` of clients")
-	flags.DurationVar(&c.timeout, "timeout", defaults.commandTimeout, "`time` limit of a command")
-	flags.DurationVar(&c.keepAlive, "keepalive", 2*time.Second, "`time` without a message until the connection to another node is closed")
+	durationFlag(flags, &c.timeout, "timeout", defaults.commandTimeout, "`time` limit of a command")
+	durationFlag(flags, &c.drain, "drain", defaults.drainTimeout, "`time` for which connected clients are still served after SIGTERM")
+	durationFlag(flags, &c.keepAlive, "keepalive", 2*time.Second, "`time` without a message until the connection to another node is closed")
 	flags.BoolVar(&c.debug, "debug", false, "allow the command CUT NODE..., with which the demo cuts the network")
 	flags.BoolVar(&c.exitWithStdin, "with-stdin", false, "stop when standard input is closed, so that no server outlives the program that started it")
 	if err := parseFlags(flags, args, stderr); err != nil {
@@ -122,7 +126,7 @@ func (c serveConfig) validate(flags *flag.FlagSet) error {
 		fail("-mode is %q, it must be ap or cp", c.mode)
 	}
 	modes := map[string]string{ // of the flags that exist in one mode only
-		"replicas": modeAP, "reads": modeCP, "heartbeat": modeCP, "election": modeCP, "snapshot": modeCP,
+		"replicas": modeAP, "restored": modeAP, "reads": modeCP, "heartbeat": modeCP, "election": modeCP, "snapshot": modeCP,
 	}
 	flags.Visit(func(f *flag.Flag) { // visits the flags that the user has set
 		if mode, found := modes[f.Name]; found && mode != c.mode {
@@ -131,6 +135,9 @@ func (c serveConfig) validate(flags *flag.FlagSet) error {
 	})
 	if c.mode == modeCP && c.dir == "" {
 		fail("-mode cp needs -data FOLDER, another one for each node")
+	}
+	if c.restored && c.dir == "" {
+		fail("-restored needs -data FOLDER")
 	}
 	if c.reads != readsIndex && c.reads != readsLease {
 		fail("-reads is %q, it must be index or lease", c.reads)
@@ -150,6 +157,7 @@ func (c serveConfig) validate(flags *flag.FlagSet) error {
 		{"clients", int64(c.clients), 1, 100_000, ""},
 		{"snapshot", int64(c.raft.snapshot), 1, 1e9, ""},
 		{"timeout", c.timeout.Milliseconds(), 10, 60_000, " ms"},
+		{"drain", c.drain.Milliseconds(), 0, 600_000, " ms"},
 		{"keepalive", c.keepAlive.Milliseconds(), 10, 60_000, " ms"},
 		{"heartbeat", c.raft.heartbeat.Milliseconds(), 1, 10_000, " ms"},
 		{"election", c.raft.election.Milliseconds(), 2 * c.raft.heartbeat.Milliseconds(), 60_000, " ms"},
@@ -171,10 +179,41 @@ func (c serveConfig) validateNodes() error {
 		return errors.New("serve needs -name, -address and -seeds, for example: -name b -address 127.0.0.1:7002 -seeds a=127.0.0.1:7001 -nodes a,b,c")
 	case len(c.peers) == 0 && (host == "" || net.ParseIP(host).IsUnspecified()):
 		return fmt.Errorf("-address is %q, it must be a host:port that the other nodes can reach", c.address)
+	case !slices.Contains(c.nodes, c.name) && slices.ContainsFunc(c.nodes, func(n string) bool { return strings.EqualFold(n, c.name) }):
+		return fmt.Errorf("-nodes is %q and -name is %q: upper and lower case must match", strings.Join(c.nodes, ","), c.name)
 	case c.mode == modeCP && !slices.Contains(c.nodes, c.name):
 		return fmt.Errorf("with -mode cp, -nodes must contain -name, %q", c.name)
 	}
 	return nil
+}
+
+// parseNames returns the sorted names of a list such as "a, b, c".
+func parseNames(list string) (names []string, err error) {
+	for name := range strings.SplitSeq(list, ",") {
+		switch name = strings.TrimSpace(name); {
+		case name == "":
+			return nil, errors.New("a name is empty: write the names as a,b,c")
+		case slices.Contains(names, name):
+			return nil, fmt.Errorf("node %q is named twice", name)
+		}
+		if err := transport.CheckName("node", name); err != nil {
+			return nil, err
+		}
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	return names, nil
+}
+
+// durationFlag is like flags.DurationVar, with an error that shows how to write a time.
+func durationFlag(flags *flag.FlagSet, d *time.Duration, name string, value time.Duration, usage string) {
+	*d = value
+	flags.Func(name, fmt.Sprintf("%s (default %v)", usage, value), func(text string) (err error) {
+		if *d, err = time.ParseDuration(text); err != nil {
+			return errors.New("write a number with a unit, such as 5s or 200ms")
+		}
+		return nil
+	})
 }
 
 // A peerList is the value of -seeds or -peers.
@@ -195,7 +234,8 @@ func (p *peerList) String() string {
 func (p *peerList) Set(s string) error {
 	var list peerList
 	for entry := range strings.SplitSeq(s, ",") {
-		name, address, ok := strings.Cut(strings.TrimSpace(entry), "=")
+		name, address, ok := strings.Cut(entry, "=")
+		name, address = strings.TrimSpace(name), strings.TrimSpace(address)
 		if !ok {
 			return fmt.Errorf("%q is not name=host:port", entry)
 		}

@@ -64,6 +64,13 @@ func TestWrongArguments(t *testing.T) {
 		{"serve -name a -insecure -mode cp -data x -reads stale -peers " + somePeers, `-reads is "stale", it must be index or lease`},
 		{"serve -name a -insecure -mode cp -data x -heartbeat 200ms -election 300ms -peers " + somePeers, "-election is 300 ms, it must be from 400 to 60000"},
 		{"serve -name a -insecure -mode cp -data x -snapshot 0 -peers " + somePeers, "-snapshot is 0, it must be from 1 to"},
+		{"serve -nodes a,b,", "a name is empty"},
+		{"serve -nodes a,b,a", `"a" is named twice`},
+		{"serve -name a -insecure -nodes A,B,C -peers " + somePeers, "upper and lower case must match"},
+		{"serve -timeout 5", "such as 5s"},
+		{"serve -name a -insecure -restored -peers " + somePeers, "-restored needs -data"},
+		{"certify a b -dir x", "and after it the names"},
+		{"demo -history x", "-history goes with -mode cp"},
 		{"serve -nmae a", "see kv serve -h"},
 		{"serve -name a -insecure -peers " + somePeers + " more", `takes no argument "more"`},
 		{"certify a b", "needs -dir FOLDER"},
@@ -117,4 +124,17 @@ func TestCertify(t *testing.T) {
 	_, err = loadTLS(t.TempDir())
 	require.ErrorIs(t, err, os.ErrNotExist)
 	require.ErrorContains(t, err, "kv certify")
+}
+
+func TestListsOfNamesMayHaveSpacesAndCommas(t *testing.T) {
+	c, err := parseServeFlags([]string{"-name", "b", "-insecure", "-address", "h:2", "-seeds", "a = h:1", "-nodes", "a, b, c"}, nil)
+	require.NoError(t, err)
+	require.Equal(t, []string{"a", "b", "c"}, c.nodes)
+	require.Equal(t, peerList{{"a", "h:1"}}, c.seeds)
+
+	dir := t.TempDir()
+	require.NoError(t, certify([]string{"-dir", dir, "a,b,", "c"}, new(bytes.Buffer), nil))
+	for _, name := range c.nodes {
+		require.FileExists(t, filepath.Join(dir, name, keyFile))
+	}
 }

@@ -89,3 +89,11 @@ func TestUnknownSnapshotIsRefused(t *testing.T) {
 		require.Error(t, new(stateMachine).Restore(strings.NewReader(data)), name)
 	}
 }
+
+func TestLeaderRefusesAnEntryOfANewerNode(t *testing.T) {
+	c := startRaftCluster(t, "a")
+	entry := logEntry{Time: 9, Updates: []update{{Operation: operationCount}}}
+	_, err := c.nodes["a"].store.(*raftStore).node.Propose(t.Context(), entry.encode())
+	require.ErrorIs(t, err, raft.ErrRefused)
+	require.Equal(t, "+OK\r\n", c.execute(t.Context(), "a", "SET", "k", "v"))
+}

@@ -68,6 +68,14 @@ func (n *node) sections() []section {
 	)
 }
 
+// errorText returns an error as one line, which is empty for nil.
+func errorText(err error) string {
+	if err == nil {
+		return ""
+	}
+	return strings.Join(strings.Fields(err.Error()), " ")
+}
+
 func readMetric(name string) uint64 {
 	sample := []metrics.Sample{{Name: name}}
 	metrics.Read(sample)

@@ -47,10 +47,27 @@ func oneIf(b bool) uint64 {
 
 var errEntryTooShort = errors.New("it ends too early")
 
+// checkLogEntry lets the leader refuse an entry of a newer node, which would stop all others.
+func checkLogEntry(data []byte) error {
+	_, err := readLogEntry(data, func(update) {})
+	return err
+}
+
 // decode replaces e. It uses the memory of e.Updates again, and keeps no reference to data.
 func (e *logEntry) decode(data []byte) (err error) {
+	clear(e.Updates)
+	e.Updates = e.Updates[:0]
+	e.Time, err = readLogEntry(data, func(u update) {
+		u.Key, u.Value, u.Expected = bytes.Clone(u.Key), bytes.Clone(u.Value), bytes.Clone(u.Expected)
+		e.Updates = append(e.Updates, u)
+	})
+	return err
+}
+
+// readLogEntry visits the updates of an entry, which refer to data, and returns its time.
+func readLogEntry(data []byte, visit func(update)) (time int64, err error) {
 	if isRelease1Entry(data) {
-		return e.decodeRelease1(data)
+		return readRelease1Entry(data, visit)
 	}
 	number := func() uint64 {
 		n, size := binary.Uvarint(data)
@@ -75,15 +92,14 @@ func (e *logEntry) decode(data []byte) (err error) {
 			return nil
 		}
 		s, data = data[:size], data[size:]
-		return bytes.Clone(s)
+		return s
 	}
 	if version := number(); version != logEntryVersion {
-		return fmt.Errorf("it has version %d, this program knows version %d", version, logEntryVersion)
+		return 0, fmt.Errorf("it has version %d, this program knows version %d", version, logEntryVersion)
 	}
-	clear(e.Updates)
-	e.Time, e.Updates = int64(number()), e.Updates[:0]
+	time = int64(number())
 	for len(data) > 0 && err == nil {
-		e.Updates = append(e.Updates, update{
+		visit(update{
 			Operation: operation(known("operation", byte(operationCount-1))),
 			Condition: condition(known("condition", byte(conditionCount-1))),
 			Expires:   int64(number()), Delta: int64(number()), Index: number(),
@@ -91,7 +107,7 @@ func (e *logEntry) decode(data []byte) (err error) {
 			Key: slice(), Value: slice(), Expected: slice(),
 		})
 	}
-	return err
+	return time, err
 }
 
 // encodeResults encodes the results of an entry with the given number of updates. Most

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"strconv"
 	"time"
 
 	"github.com/parley-go/parley/gossip"
@@ -26,11 +27,20 @@ type nodeConfig struct {
 	gossip   gossip.Config // without Transport and Logger
 	replicas int           // -mode ap: how many nodes store each key
 	dir      string        // -mode ap: for the data; "" keeps it in memory
+	restored bool          // -mode ap: the data is from a backup
 	raft     *raftConfig   // -mode cp; nil in -mode ap
 	server   serverConfig
 	network  func() []field // for INFO
 	debug    bool           // allows the command CUT
 	log      *slog.Logger
+}
+
+// replicaCount returns how many nodes store each key in -mode ap.
+func (c nodeConfig) replicaCount() int {
+	if len(c.nodes) == 0 {
+		return c.replicas
+	}
+	return min(c.replicas, len(c.nodes))
 }
 
 // A clusterStore is a quorumStore or a raftStore.
@@ -50,6 +60,9 @@ func startNode(t transport.Transport, l net.Listener, c nodeConfig) (*node, erro
 		t = network
 	}
 	c.gossip.Transport, c.gossip.Logger = t, c.log
+	if c.raft == nil {
+		c.gossip.Values = map[string]string{replicasKey: strconv.Itoa(c.replicaCount())}
+	}
 	var err error
 	if n.gossip, err = gossip.Start(c.gossip); err != nil {
 		return nil, err

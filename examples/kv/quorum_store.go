@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -14,7 +11,6 @@ import (
 
 	"github.com/parley-go/parley/gossip"
 	"github.com/parley-go/parley/quorum"
-	"github.com/parley-go/parley/quorum/bolt"
 	"github.com/parley-go/parley/ring"
 	"github.com/parley-go/parley/transport"
 )
@@ -22,11 +18,12 @@ import (
 // A quorumStore is the store of -mode ap. It has no leader and no log: each command reads
 // or writes a majority of the nodes that own the key.
 type quorumStore struct {
-	replicas     int
-	store        *quorum.Store
-	closeStorage func() error
-	gossip       *gossip.Cluster
-	session      *quorum.Session // nil except after withSession
+	replicas   int
+	store      *quorum.Store
+	firstNodes []string
+	data       *quorumData // nil without -data
+	gossip     *gossip.Cluster
+	session    *quorum.Session // nil except after withSession
 }
 
 // errNeedsRaft is the reply to commands that must read and write a key in one step. That
@@ -38,31 +35,28 @@ func startQuorumStore(t transport.Transport, cluster *gossip.Cluster, c nodeConf
 	if err != nil {
 		return nil, err
 	}
-	s := &quorumStore{gossip: cluster, replicas: c.replicas, closeStorage: func() error { return nil }}
-	if len(c.nodes) > 0 {
-		s.replicas = min(c.replicas, len(c.nodes))
+	s := &quorumStore{gossip: cluster, replicas: c.replicaCount(), firstNodes: c.nodes}
+	if s.replicas < c.replicas {
+		c.log.Warn("-nodes has fewer names than -replicas, so each key has fewer copies, also after NODES ADD", "copies", s.replicas)
 	}
 	var storage quorum.Storage = quorum.NewMemory()
 	if c.dir != "" {
-		if err := os.MkdirAll(c.dir, 0o700); err != nil {
+		if s.data, err = openQuorumData(c.dir, c.restored); err != nil {
 			return nil, err
 		}
-		file, err := bolt.Open(filepath.Join(c.dir, "quorum.db"), bolt.Config{})
-		if err != nil {
-			return nil, err
-		}
-		storage, s.closeStorage = file, file.Close
+		storage = s.data.file
 	}
 	s.store, err = quorum.Start(quorum.Config{
 		Transport: t,
 		Ring:      first, // until the storage or another node has a later epoch
 		Storage:   storage,
+		Restored:  c.restored,
 		N:         s.replicas,
 		Timeout:   c.server.commandTimeout,
 		Logger:    c.log,
 	})
 	if err != nil {
-		return nil, errors.Join(err, s.closeStorage())
+		return nil, errors.Join(err, s.data.close())
 	}
 	return s, nil
 }
@@ -75,47 +69,7 @@ func (s *quorumStore) close() error {
 		defer cancel()
 		_ = s.gossip.Leave(ctx) // after an error, the others report this node as failed
 	}
-	return errors.Join(s.store.Close(), s.closeStorage())
-}
-
-// setMember adds or removes one node in a new epoch, and returns the new members when the
-// data has moved. Only the operator decides this. If gossip did, each side of a partition
-// would remove the other side, and both would accept writes.
-func (s *quorumStore) setMember(ctx context.Context, name string, member bool) ([]string, error) {
-	epoch := s.store.Status().Epoch
-	names := nodeNames(epoch)
-	switch i := slices.Index(names, name); {
-	case len(names) == 0:
-		return nil, errors.New("this node is not added yet: send NODES to a node that stores data")
-	case member == (i >= 0): // a repeated command finishes the present epoch
-	case member && !slices.Contains(aliveNodes(s.gossip), name):
-		return nil, fmt.Errorf("gossip has not found node %q: start it first", shorten([]byte(name)))
-	case member:
-		epoch = quorum.Epoch{Number: epoch.Number + 1, Nodes: ringNodes(append(names, name))}
-	case len(names) <= s.replicas:
-		return nil, fmt.Errorf("each key needs %d nodes: add another node first", s.replicas)
-	default:
-		epoch = quorum.Epoch{Number: epoch.Number + 1, Nodes: ringNodes(slices.Delete(names, i, i+1))}
-	}
-	if err := s.store.Reconfigure(ctx, epoch); err != nil {
-		return nil, replyError("TRYAGAIN " + err.Error())
-	}
-	return nodeNames(epoch), nil
-}
-
-func ringNodes(names []string) (nodes []ring.Node) {
-	for _, name := range names {
-		nodes = append(nodes, ring.Node{Name: name})
-	}
-	return nodes
-}
-
-func nodeNames(epoch quorum.Epoch) (names []string) {
-	for _, node := range epoch.Nodes {
-		names = append(names, node.Name)
-	}
-	slices.Sort(names)
-	return names
+	return errors.Join(s.store.Close(), s.data.close())
 }
 
 // withSession returns the store for one client. Its reads need only one node, if that node
@@ -169,7 +123,7 @@ func (s *quorumStore) get(ctx context.Context, key []byte, read quorum.Read) (*i
 	}
 	var it item
 	if err := cbor.Unmarshal(data, &it); err != nil {
-		return nil, err
+		return nil, fmt.Errorf("the value needs a newer kv: %w", err)
 	}
 	if it.expired(s.Now()) {
 		return nil, nil
@@ -228,6 +182,8 @@ func noQuorum(err error) error {
 func (s *quorumStore) info() []section {
 	status, state := s.store.Status(), "recovering"
 	switch {
+	case status.Err != nil:
+		state = "failed"
 	case status.Ready:
 		state = "ready"
 	case !status.Member:
@@ -239,6 +195,7 @@ func (s *quorumStore) info() []section {
 			{"node", status.Node},
 			{"mode", modeAP},
 			{"state", state},
+			{"error", errorText(status.Err)},
 			{"nodes", strings.Join(nodeNames(status.Epoch), ",")},
 			{"epoch", status.Epoch.Number},
 			{"moving_data", status.Changing},

@@ -61,6 +61,7 @@ func startRaftStore(t transport.Transport, nodes []string, c raftConfig, logger 
 		Transport:       t,
 		Storage:         log,
 		StateMachine:    s.state,
+		CheckCommand:    checkLogEntry,
 		Voters:          nodes,
 		Heartbeat:       c.heartbeat,
 		Election:        c.election,
@@ -78,19 +79,17 @@ func startRaftStore(t transport.Transport, nodes []string, c raftConfig, logger 
 	return s, nil
 }
 
+// close hands the leadership over, and finishes the commands that other nodes have forwarded.
 func (s *raftStore) close() error {
-	s.transferLeadership()
 	s.cancel()
 	s.background.Wait()
-	return errors.Join(s.node.Close(), s.log.Close())
-}
-
-// transferLeadership makes another node the leader, if this one is. Without it, the other
-// nodes would notice the missing leader only after the election timeout.
-func (s *raftStore) transferLeadership() {
-	ctx, cancel := context.WithTimeout(context.Background(), s.config.election)
+	ctx, cancel := context.WithTimeout(context.Background(), 3*s.config.election)
 	defer cancel()
-	_ = s.node.TransferLeadership(ctx, "") // if it fails, the other nodes elect a leader
+	err := s.node.Shutdown(ctx)
+	if errors.Is(err, context.DeadlineExceeded) {
+		err = nil // there is no majority, for example because all nodes stop
+	}
+	return errors.Join(err, s.log.Close())
 }
 
 func (s *raftStore) waitReady(ctx context.Context) error { return s.node.Ready(ctx) }
@@ -146,6 +145,8 @@ func (s *raftStore) propose(ctx context.Context, updates []update) ([]result, er
 		s.removeSession(session)
 	}
 	switch {
+	case errors.Is(err, raft.ErrRefused):
+		return nil, fmt.Errorf("the write was not done: %w", err)
 	case errors.Is(err, raft.ErrOverloaded):
 		return nil, replyError(fmt.Sprintf("TRYAGAIN the write was not done: %v", err))
 	case errors.Is(err, raft.ErrDropped):
@@ -218,6 +219,7 @@ func (s *raftStore) info() []section {
 			{"node", status.Node},
 			{"mode", modeCP},
 			{"state", state},
+			{"error", errorText(status.Failure)},
 			{"nodes", strings.Join(nodes, ",")},
 			{"replicas", len(nodes)},
 			{"replicas_that_must_answer", len(nodes)/2 + 1},

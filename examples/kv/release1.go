@@ -33,19 +33,19 @@ var errNotRelease1 = errors.New("it begins like data of release 1, but has anoth
 // byte of a time in release 1, which is 0. Now it begins a uvarint above 0.
 func isRelease1Entry(data []byte) bool { return bytes.HasPrefix(data, []byte{release1Version, 0}) }
 
-func (e *logEntry) decodeRelease1(data []byte) error {
+func readRelease1Entry(data []byte, visit func(update)) (time int64, err error) {
 	rest := bytes.NewReader(data)
 	r := release1Reader{source: rest}
 	r.readByte(release1Version, release1Version)
-	*e = logEntry{Time: r.readInt64()}
+	time = r.readInt64()
 	for rest.Len() > 0 && r.err == nil {
 		u, err := decodeRelease1Update(r.readSized())
 		if err != nil {
-			return err
+			return 0, err
 		}
-		e.Updates = append(e.Updates, u)
+		visit(u)
 	}
-	return r.err
+	return time, r.err
 }
 
 func decodeRelease1Update(data []byte) (update, error) {

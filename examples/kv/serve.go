@@ -29,6 +29,9 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer
 		}()
 	}
 	log := slog.New(slog.NewTextHandler(stderr, nil))
+	if err := checkDataMode(c.dir, c.mode, log); err != nil {
+		return err
+	}
 
 	clients, err := net.Listen("tcp", c.listen)
 	if err != nil {
@@ -52,6 +55,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer
 	log.Info("node started", "node", c.name, "mode", c.mode, "clients", clients.Addr(), "nodes", c.address, "tls", !c.insecure)
 	<-ctx.Done()
 	log.Info("node stops", "node", c.name)
+	node.server.shutdown()
 	return errors.Join(node.close(), transport.Close())
 }
 
@@ -83,9 +87,9 @@ func (c serveConfig) startTransport(addresses *gossip.Addresses, log *slog.Logge
 
 func (c serveConfig) nodeConfig(t *tcp.Transport, log *slog.Logger) nodeConfig {
 	server := defaultServerConfig()
-	server.maxClients, server.commandTimeout = c.clients, c.timeout
+	server.maxClients, server.commandTimeout, server.drainTimeout = c.clients, c.timeout, c.drain
 	n := nodeConfig{nodes: c.nodes, replicas: c.replicas, server: server, network: func() []field { return networkInfo(t) }, log: log}
-	n.dir, n.debug = c.dir, c.debug
+	n.dir, n.restored, n.debug = c.dir, c.restored, c.debug
 	if c.mode == modeCP {
 		n.raft = &c.raft
 		n.raft.dir = c.dir

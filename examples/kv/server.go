@@ -18,6 +18,7 @@ type serverConfig struct {
 	idleTimeout    time.Duration // for the next bytes of a client
 	writeTimeout   time.Duration // for a client to accept a reply
 	commandTimeout time.Duration
+	drainTimeout   time.Duration // for the clients to disconnect at a shutdown
 }
 
 func defaultServerConfig() serverConfig {
@@ -26,6 +27,7 @@ func defaultServerConfig() serverConfig {
 		idleTimeout:    5 * time.Minute,
 		writeTimeout:   10 * time.Second,
 		commandTimeout: 2 * time.Second,
+		drainTimeout:   time.Second,
 	}
 }
 
@@ -36,9 +38,11 @@ type server struct {
 	listener net.Listener
 	commands *commands
 
-	ctx        context.Context // of all commands; close cancels it
-	cancel     context.CancelFunc
-	goroutines sync.WaitGroup
+	ctx         context.Context // of all commands; close cancels it
+	cancel      context.CancelFunc
+	reading     context.Context // ends when the server takes no more commands
+	stopReading context.CancelFunc
+	goroutines  sync.WaitGroup
 
 	clients  connections
 	accepted atomic.Int64
@@ -49,6 +53,7 @@ type server struct {
 func newServer(config serverConfig) *server {
 	s := &server{config: config, clients: connections{limit: config.maxClients}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.reading, s.stopReading = context.WithCancel(s.ctx)
 	return s
 }
 
@@ -56,6 +61,15 @@ func newServer(config serverConfig) *server {
 func (s *server) start(l net.Listener, c *commands) {
 	s.listener, s.commands = l, c
 	s.goroutines.Go(s.acceptClients)
+}
+
+// shutdown refuses new connections, and serves the present ones for drainTimeout. Then it takes
+// no more commands, but replies to those that are running.
+func (s *server) shutdown() {
+	_ = s.listener.Close()
+	defer time.AfterFunc(s.config.drainTimeout, s.stopReading).Stop()
+	defer time.AfterFunc(s.config.drainTimeout+s.config.commandTimeout+lingerTimeout, s.cancel).Stop()
+	s.goroutines.Wait()
 }
 
 // close closes all connections, and returns when all goroutines have ended.
@@ -101,12 +115,18 @@ func (s *server) serveClient(conn *connection, client *client) {
 	defer conn.Close()
 	stop := context.AfterFunc(s.ctx, func() { _ = conn.Close() })
 	defer stop()
+	keepDeadline := context.AfterFunc(s.reading, func() { _ = conn.SetReadDeadline(time.Now()) })
+	defer keepDeadline()
 
-	c := &clientConn{Conn: conn.Conn, config: s.config}
+	c := &clientConn{Conn: conn.Conn, config: s.config, reading: s.reading}
 	c.replies = bufio.NewWriter(c)
 	commands := bufio.NewReaderSize(c, maxLine)
 	for !client.quit {
 		args, err := readCommand(commands)
+		if s.reading.Err() != nil {
+			c.linger()
+			return
+		}
 		if tooLarge, ok := errors.AsType[sizeError](err); ok {
 			if _, err = c.replies.Write(client.reject(tooLarge.reply)); err == nil {
 				err = tooLarge.skipRest(commands)
@@ -116,7 +136,8 @@ func (s *server) serveClient(conn *connection, client *client) {
 			}
 		}
 		if mistake, ok := errors.AsType[protocolError](err); ok {
-			c.reject(mistake)
+			fmt.Fprintf(c.replies, "-ERR %v\r\n", mistake)
+			c.linger()
 			return
 		}
 		if err != nil {
@@ -141,6 +162,7 @@ func (s *server) execute(client *client, args [][]byte) (reply []byte) {
 type clientConn struct {
 	net.Conn
 	config  serverConfig
+	reading context.Context // see server
 	replies *bufio.Writer
 }
 
@@ -153,6 +175,9 @@ func (c *clientConn) Read(p []byte) (int, error) {
 	if err := c.SetReadDeadline(time.Now().Add(c.config.idleTimeout)); err != nil {
 		return 0, err
 	}
+	if err := c.reading.Err(); err != nil { // checked last, because a shutdown also sets the deadline
+		return 0, err
+	}
 	return c.Conn.Read(p)
 }
 
@@ -163,16 +188,17 @@ func (c *clientConn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// reject sends an error before the server closes the connection. It also reads what the
-// client still sends, for at most a second. Otherwise the operating system would reset the
-// connection, and the client might not receive the error.
-func (c *clientConn) reject(mistake protocolError) {
-	fmt.Fprintf(c.replies, "-ERR %v\r\n", mistake)
+const lingerTimeout = time.Second
+
+// linger sends the last replies before the server closes the connection. It also reads what the
+// client still sends, for at most lingerTimeout. Otherwise the operating system would reset the
+// connection, and the client might not receive the replies.
+func (c *clientConn) linger() {
 	if c.replies.Flush() != nil {
 		return
 	}
 	tcp, ok := c.Conn.(*net.TCPConn)
-	if !ok || tcp.CloseWrite() != nil || tcp.SetReadDeadline(time.Now().Add(time.Second)) != nil {
+	if !ok || tcp.CloseWrite() != nil || tcp.SetReadDeadline(time.Now().Add(lingerTimeout)) != nil {
 		return
 	}
 	_, _ = io.CopyN(io.Discard, tcp, 1<<20)

@@ -238,3 +238,27 @@ func TestServerCloseDisconnectsClients(t *testing.T) {
 	_, err = net.Dial("tcp", address)
 	require.Error(t, err)
 }
+
+func TestShutdownRepliesToTheRunningCommandAndBeginsNoOther(t *testing.T) {
+	config := defaultServerConfig()
+	config.drainTimeout, config.commandTimeout = 0, time.Minute
+	s, commands, running := newServer(config), newMemoryCommands(), make(chan struct{})
+	commands.byName["slow"] = command{run: func(r *request) error {
+		close(running)
+		<-s.reading.Done()
+		r.replyOK()
+		return r.ctx.Err()
+	}}
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	s.start(l, commands)
+	defer s.close()
+	idle, busy := connect(t, l.Addr().String()), connect(t, l.Addr().String())
+	busy.send("SLOW\r\nSET k v\r\n")
+	<-running
+	go s.shutdown()
+	require.Equal(t, "+OK", busy.readLine())
+	busy.requireClosed()
+	idle.requireClosed()
+	require.EqualValues(t, 1, s.executed.Load())
+}

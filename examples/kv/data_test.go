@@ -1,0 +1,43 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// serveOnce starts a node and stops it at once.
+func serveOnce(t *testing.T, dir string, flags ...string) (log string, err error) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	var out bytes.Buffer
+	err = serve(ctx, append(flags, "-name", "a", "-insecure", "-listen", "127.0.0.1:0", "-peers", "a=127.0.0.1:0", "-data", dir), nil, &out)
+	return out.String(), err
+}
+
+func TestDataOfTheOtherModeIsRefused(t *testing.T) {
+	both := t.TempDir()
+	for mode, other := range map[string]string{modeAP: modeCP, modeCP: modeAP} {
+		dir := filepath.Join(t.TempDir(), "new")
+		_, err := serveOnce(t, dir, "-mode", mode)
+		require.NoError(t, err)
+		for range 2 { // the first attempt leaves no files
+			_, err = serveOnce(t, dir, "-mode", other)
+			require.ErrorContains(t, err, "start with -mode "+mode)
+		}
+		require.NoError(t, os.CopyFS(both, os.DirFS(dir)))
+	}
+	log, err := serveOnce(t, both)
+	require.NoError(t, err)
+	require.Contains(t, log, "also has the data of another mode")
+	require.Contains(t, log, "copies=1")
+}
+
+func TestRestoredNeedsTheFile(t *testing.T) {
+	_, err := serveOnce(t, t.TempDir(), "-restored")
+	require.ErrorContains(t, err, "needs the backup under the name quorum.db")
+}
