@@ -248,8 +248,8 @@ func TestSiblingsReturnErrorsOfValues(t *testing.T) {
 	require.ErrorIs(t, err, errValue)
 	require.Equal(t, "before", string(b))
 
-	var unsupported vclock.Siblings[[2]int]
-	unsupported.Put("a", vclock.Clock{}, [2]int{})
+	var unsupported vclock.Siblings[chan int]
+	unsupported.Put("a", vclock.Clock{}, nil)
 	_, err = unsupported.AppendBinary(nil)
 	require.ErrorIs(t, err, vclock.ErrUnsupported)
 	require.ErrorIs(t, unsupported.UnmarshalBinary(encoded), vclock.ErrUnsupported)

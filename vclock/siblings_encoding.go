@@ -16,8 +16,8 @@ import (
 const siblingsFormat = 1
 
 // AppendBinary appends the encoding of s to b. The values must be strings, byte
-// slices, booleans, numbers, or types based on these, or have an AppendBinary or
-// MarshalBinary method. For other types the error is ErrUnsupported. It is
+// slices, booleans, numbers, structs with exported fields, collections of these, or
+// have MarshalBinary and UnmarshalBinary. For other types the error is ErrUnsupported. It is
 // ErrTooLarge if the context is too large to encode.
 func (s Siblings[T]) AppendBinary(b []byte) ([]byte, error) {
 	return s.appendWith(b, binaryvalue.Append[T])

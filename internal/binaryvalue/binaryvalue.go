@@ -3,11 +3,11 @@
 //
 // A type with AppendBinary or MarshalBinary encodes itself. Strings and byte slices
 // are encoded as they are, integers as varints, floats as their bits. Types based
-// on these kinds are encoded like them.
+// on these kinds are encoded like them. Structs, arrays, slices, maps and pointers are
+// encoded part by part. A value that would not come back whole is refused.
 package binaryvalue
 
 import (
-	"encoding"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -46,13 +46,32 @@ func appendOther[T any](b []byte, v T) ([]byte, error) {
 	if r.Kind() == reflect.Pointer && r.IsNil() {
 		return b, fmt.Errorf("%w: %T is nil", ErrUnsupported, v)
 	}
-	switch v := pointerTo(r).(type) {
-	case encoding.BinaryAppender:
-		return v.AppendBinary(b)
-	case encoding.BinaryMarshaler:
-		data, err := v.MarshalBinary()
-		return append(b, data...), err
+	return appendValue(b, reflect.Indirect(r), 0)
+}
+
+// appendValue needs an addressable value. depth is the number of values around it.
+func appendValue(b []byte, r reflect.Value, depth int) (out []byte, err error) {
+	encode, decoder := methodsOf(r)
+	switch {
+	case encode != nil:
+		out, err = encode(b)
+	case isComposite(r):
+		out, err = appendComposite(b, r, depth)
+	default:
+		out, err = appendBasic(b, r)
 	}
+	switch {
+	case err != nil:
+		return b, err
+	case encode != nil && decoder != nil:
+		err = checkNotOnlyEmbedded(r, out[len(b):], depth)
+	case encode != nil || decoder != nil:
+		err = checkLoads(r, out[len(b):], depth)
+	}
+	return out, err
+}
+
+func appendBasic(b []byte, r reflect.Value) ([]byte, error) {
 	switch {
 	case isEmptyStruct(r):
 		return b, nil
@@ -71,14 +90,15 @@ func appendOther[T any](b []byte, v T) ([]byte, error) {
 	case r.CanFloat():
 		return binary.BigEndian.AppendUint64(b, math.Float64bits(r.Float())), nil
 	}
-	return b, fmt.Errorf("%w: %T", ErrUnsupported, v)
+	return b, fmt.Errorf("%w: %s", ErrUnsupported, r.Type())
 }
 
 // Decode returns the value that Append encoded. The value does not refer to data. The
 // error is ErrUnsupported, or says what is wrong with data.
 //
 // A type with UnmarshalBinary decides what it accepts, for example the encoding of its
-// earlier version. For other types, Decode accepts only the encoding that Append writes.
+// earlier version. For strings, booleans and numbers, Decode
+// accepts only the encoding that Append writes.
 func Decode[T any](data []byte) (v T, err error) {
 	switch p := any(&v).(type) {
 	case *string:
@@ -92,23 +112,31 @@ func Decode[T any](data []byte) (v T, err error) {
 	if r.Kind() == reflect.Pointer {
 		r.Set(reflect.New(r.Type().Elem()))
 	}
-	if u, ok := pointerTo(r).(encoding.BinaryUnmarshaler); ok {
-		if err = u.UnmarshalBinary(data); err != nil {
-			err = fmt.Errorf("%s: %w", r.Type(), err)
-		}
-		return v, err
-	}
-	if err = decodeInto(r, data); err != nil {
-		return v, err
-	}
-	again, err := Append(make([]byte, 0, len(data)), v)
-	if err == nil && string(again) != string(data) {
-		err = fmt.Errorf("not the canonical encoding of a %T", v)
-	}
+	err = decodeValue(reflect.Indirect(r), data, 0)
 	return v, err
 }
 
-func decodeInto(r reflect.Value, data []byte) error {
+func decodeValue(r reflect.Value, data []byte, depth int) error {
+	if _, decoder := methodsOf(r); decoder != nil {
+		if err := decoder.UnmarshalBinary(data); err != nil {
+			return fmt.Errorf("%s: %w", r.Type(), err)
+		}
+		return nil
+	}
+	if isComposite(r) {
+		return decodeComposite(r, data, depth)
+	}
+	if err := decodeBasic(r, data); err != nil {
+		return err
+	}
+	again, err := appendBasic(make([]byte, 0, len(data)), r)
+	if err == nil && string(again) != string(data) {
+		err = fmt.Errorf("not the canonical encoding of a %s", r.Type())
+	}
+	return err
+}
+
+func decodeBasic(r reflect.Value, data []byte) error {
 	size := len(data) // the number of bytes that were decoded
 	switch {
 	case r.Kind() == reflect.String:
@@ -134,18 +162,12 @@ func decodeInto(r reflect.Value, data []byte) error {
 		return fmt.Errorf("%w: %s", ErrUnsupported, r.Type())
 	}
 	if size != len(data) {
-		return fmt.Errorf("not the encoding of a %s", r.Type())
+		return notEncodingOf(r)
 	}
 	return nil
 }
 
-// pointerTo returns the value as a pointer, which has the methods of both kinds of receivers.
-func pointerTo(r reflect.Value) any {
-	if r.Kind() == reflect.Pointer {
-		return r.Interface()
-	}
-	return r.Addr().Interface()
-}
+func notEncodingOf(r reflect.Value) error { return fmt.Errorf("not the encoding of a %s", r.Type()) }
 
 func isBytes(r reflect.Value) bool {
 	return r.Kind() == reflect.Slice && r.Type().Elem().Kind() == reflect.Uint8

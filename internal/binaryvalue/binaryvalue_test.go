@@ -50,9 +50,9 @@ func TestDecodeErrors(t *testing.T) {
 	requireError[struct{}](t, "\x00")
 	requireError[time.Time](t, "\x00")
 
-	_, err := binaryvalue.Append(nil, []int{1})
+	_, err := binaryvalue.Append(nil, make(chan int))
 	require.ErrorIs(t, err, binaryvalue.ErrUnsupported)
-	_, err = binaryvalue.Decode[map[string]int](nil)
+	_, err = binaryvalue.Decode[chan int](nil)
 	require.ErrorIs(t, err, binaryvalue.ErrUnsupported)
 }
 

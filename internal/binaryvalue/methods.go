@@ -1,0 +1,59 @@
+package binaryvalue
+
+import (
+	"bytes"
+	"encoding"
+	"fmt"
+	"reflect"
+)
+
+// methodsOf returns the methods with which a value encodes and decodes itself. Each may be nil.
+func methodsOf(r reflect.Value) (encode func(b []byte) ([]byte, error), decoder encoding.BinaryUnmarshaler) {
+	if !r.CanInterface() {
+		return nil, nil
+	}
+	pointer := r.Addr().Interface() // has the methods of both kinds of receivers
+	decoder, _ = pointer.(encoding.BinaryUnmarshaler)
+	switch v := pointer.(type) {
+	case encoding.BinaryAppender:
+		encode = v.AppendBinary
+	case encoding.BinaryMarshaler:
+		encode = func(b []byte) ([]byte, error) {
+			data, err := v.MarshalBinary()
+			return append(b, data...), err
+		}
+	}
+	return encode, decoder
+}
+
+// checkLoads is for a type that has only one of the two methods.
+func checkLoads(r reflect.Value, encoded []byte, depth int) error {
+	loaded := reflect.New(r.Type()).Elem()
+	if isComposite(r) || decodeValue(loaded, encoded, depth) != nil || !reflect.DeepEqual(loaded.Interface(), r.Interface()) {
+		return fmt.Errorf("%w: %s needs both MarshalBinary and UnmarshalBinary, or neither", ErrUnsupported, r.Type())
+	}
+	return nil
+}
+
+// checkNotOnlyEmbedded refuses a struct such as struct{ time.Time; Name string }, which inherits the
+// methods of its embedded field and would lose the other one.
+func checkNotOnlyEmbedded(r reflect.Value, encoded []byte, depth int) error {
+	if r.Kind() != reflect.Struct || depth > maxDepth {
+		return nil
+	}
+	for i := range r.NumField() {
+		embedded := reflect.Indirect(r.Field(i))
+		if !embedded.IsValid() || !embedded.CanInterface() || !r.Type().Field(i).Anonymous {
+			continue
+		}
+		if alone, err := appendValue(nil, embedded, depth+1); err != nil || !bytes.Equal(alone, encoded) {
+			continue
+		}
+		for j := range r.NumField() {
+			if field := r.Type().Field(j); j != i && field.IsExported() && !r.Field(j).IsZero() {
+				return fmt.Errorf("%w: %s is encoded as its embedded %s, without the field %s", ErrUnsupported, r.Type(), embedded.Type(), field.Name)
+			}
+		}
+	}
+	return nil
+}
