@@ -41,9 +41,9 @@ type dotStore interface {
 	merge(other dotStore, info *mergeInfo) (changed bool)
 	// removeAll empties the store and returns the store for the delta of this removal.
 	removeAll() dotStore
-	// since returns a store without the keys whose dots are all in known. omitted has the dots
-	// of those keys. The store may share memory with the receiver.
-	since(known vclock.Clock) (newer dotStore, omitted []vclock.Dot)
+	// since returns a store without the changes that a replica with this clock has. omitted has
+	// their dots. The store may share memory with the receiver.
+	since(known vclock.Clock, isDelta bool) (newer dotStore, omitted []vclock.Dot)
 	appendBinary(b []byte, c *causalContext) ([]byte, error)
 	decode(r *reader, c *causalContext, isDelta bool)
 }
@@ -154,7 +154,8 @@ func (c *causalCRDT) since(known vclock.Clock) causalCRDT {
 	if c.store == nil {
 		return causalCRDT{}
 	}
-	newer, omitted := c.store.since(known)
+	newer, omitted := c.store.since(known, c.shared.isDelta)
+	slices.SortFunc(omitted, vclock.Dot.Compare)
 	result := newCausal("", c.store.newEmpty())
 	result.shared.isDelta = c.shared.isDelta
 	result.shared.context = c.shared.context.without(omitted)

@@ -37,14 +37,7 @@
 // # Save, load, restart
 //
 // To change a state, a program needs a name for its replica, which it passes to a New function. To
-// change a saved state, such as one in a row of a database, it loads the state into a new one:
-//
-//	cart := crdt.NewORSet[string]("web-1")
-//	if err := cart.UnmarshalBinary(row.Cart); err != nil { // not if the row is new
-//		return err
-//	}
-//	cart.Add("milk")
-//	row.Cart, err = cart.MarshalBinary()
+// change a saved state, it loads it into a new one with UnmarshalBinary.
 //
 // Each state draws a random ID at its first change after it was made or loaded. The ID follows the
 // name, such as web-1#5d3d1bb5ae. So one server can change several objects, several copies of one
@@ -108,13 +101,22 @@
 //
 // # Elements, keys and values
 //
-// They must be strings, byte slices, booleans, numbers, types based on these, empty structs, or
-// types with MarshalBinary or AppendBinary and UnmarshalBinary. Adding anything else panics,
-// because the state could never be saved. The encoding of a value may change between versions of
-// your program, if UnmarshalBinary accepts both. That of an element or key must stay the same.
+// Any type works in memory. Do not change a slice, map or pointer after you have put it into a state.
+// These types can also be saved and sent:
 //
-// Elements and keys are compared with ==. So they cannot be pointers or NaN, and a time.Time must
-// be in UTC and without a monotonic reading (t.UTC().Round(0)).
+//   - strings, byte slices, booleans, numbers, and types based on these,
+//   - types with MarshalBinary or AppendBinary, and UnmarshalBinary,
+//   - structs whose fields are all exported, arrays, slices, maps and pointers, made of such types.
+//
+// For anything else, encoding returns [ErrUnsupported] with the name of the field.
+//
+// Fields are saved by name. You can add and reorder them, but not rename or remove them, or change
+// their types. A program that lacks a field refuses states in which it is set, so upgrade all replicas
+// before you set it. If a type encodes itself, the encoding of a value may change if UnmarshalBinary
+// accepts both. That of an element or key must stay the same.
+//
+// Elements and keys are compared with ==. So adding NaN panics. To be saved, they must not contain
+// pointers, and a time.Time must be in UTC and without a monotonic reading (t.UTC().Round(0)).
 //
 // # Sources
 //

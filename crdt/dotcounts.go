@@ -29,7 +29,8 @@ func (c countChange) AppendBinary(b []byte) ([]byte, error) {
 	return binary.AppendUvarint(b, c.combinedSpan), nil
 }
 
-func (c *countChange) unmarshalBinary(data []byte) error {
+// UnmarshalBinary decodes what AppendBinary encoded.
+func (c *countChange) UnmarshalBinary(data []byte) error {
 	r := reader{data: data}
 	*c = countChange{r.uint64(), r.uint64(), r.uint64()}
 	return r.end()
@@ -43,7 +44,7 @@ func (s *dotCounts) decode(r *reader, c *causalContext, isDelta bool) {
 		var change countChange
 		if isRelease1Count(v.value) {
 			change, hasTotals = decodeRelease1Count(r, v.dot, v.value), true
-		} else if err := change.unmarshalBinary(v.value); err != nil {
+		} else if err := change.UnmarshalBinary(v.value); err != nil {
 			r.fail(err)
 		}
 		s.list = append(s.list, dotValue[countChange]{v.dot, change})
@@ -194,9 +195,9 @@ func (s *dotCounts) removeAll() dotStore {
 	return new(dotCounts)
 }
 
-func (s *dotCounts) since(known vclock.Clock) (newer dotStore, omitted []vclock.Dot) {
-	if dots := s.dots(); containsAll(known, dots) {
-		return new(dotCounts), dots
-	}
-	return s, nil
+// since never omits a combined change. Its numbers have changed under an old dot, so a replica that
+// knows the dot may still lack them.
+func (s *dotCounts) since(known vclock.Clock, _ bool) (newer dotStore, omitted []vclock.Dot) {
+	rest, omitted := s.without(func(v dotValue[countChange]) bool { return v.value.combinedSpan == 0 && known.Contains(v.dot) })
+	return &dotCounts{rest}, omitted
 }

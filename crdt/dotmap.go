@@ -24,6 +24,7 @@ type dotMapValue[V any] interface {
 	// removalMarker is called when the key is removed. It returns the empty value that the
 	// delta lists.
 	removalMarker() V
+	since(known vclock.Clock, isDelta bool) (newer V, omitted []vclock.Dot) // as in dotStore
 	appendBinary(b []byte, c *causalContext) ([]byte, error)
 	decode(r *reader, c *causalContext, isDelta bool) V // the receiver is the zero value
 }
@@ -114,16 +115,15 @@ func (m *dotMap[K, V]) removeAll() dotStore {
 	return removed
 }
 
-func (m *dotMap[K, V]) since(known vclock.Clock) (newer dotStore, omitted []vclock.Dot) {
+func (m *dotMap[K, V]) since(known vclock.Clock, isDelta bool) (newer dotStore, omitted []vclock.Dot) {
 	result := new(dotMap[K, V])
 	for key, value := range m.all() {
-		if dots := value.dots(); len(dots) > 0 && containsAll(known, dots) {
-			omitted = append(omitted, dots...)
-		} else {
-			result.put(key, value)
+		rest, dots := value.since(known, isDelta)
+		omitted = append(omitted, dots...)
+		if isDelta || !rest.isEmpty() { // a delta removes only from the keys that it lists
+			result.put(key, rest)
 		}
 	}
-	slices.SortFunc(omitted, vclock.Dot.Compare)
 	return result, omitted
 }
 
@@ -169,6 +169,13 @@ func (d dotSet) merge(theirs dotSet, info *mergeInfo) (_ dotSet, changed bool) {
 		merged[i].Node = info.ours.internName(merged[i].Node)
 	}
 	return merged, true
+}
+
+func (d dotSet) since(known vclock.Clock, _ bool) (newer dotSet, omitted []vclock.Dot) {
+	if containsAll(known, d) {
+		return nil, d
+	}
+	return d, nil
 }
 
 func (d dotSet) appendBinary(b []byte, c *causalContext) ([]byte, error) {

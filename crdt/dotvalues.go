@@ -21,21 +21,17 @@ type dotValue[V any] struct {
 
 func compareDots[V any](a, b dotValue[V]) int { return a.dot.Compare(b.dot) }
 
-// write adds a value, removes those for which isReplaced returns true, and returns the
-// delta.
-func (s *dotValues[V]) write(c *causalCRDT, value V, isReplaced func(dot vclock.Dot) bool) causalCRDT {
+// find returns the index of a dot, or the index at which it belongs.
+func (s *dotValues[V]) find(dot vclock.Dot) (i int, found bool) {
+	return slices.BinarySearchFunc(s.list, dotValue[V]{dot: dot}, compareDots[V])
+}
+
+// write replaces all values by a new one, and returns the delta.
+func (s *dotValues[V]) write(c *causalCRDT, value V) causalCRDT {
 	written := dotValue[V]{c.newDot(), value}
 	delta := newDelta(&dotValues[V]{[]dotValue[V]{written}})
-	delta.shared.context.add(written.dot)
-	s.list = slices.DeleteFunc(s.list, func(v dotValue[V]) bool {
-		if isReplaced(v.dot) {
-			delta.shared.context.add(v.dot)
-			return true
-		}
-		return false
-	})
-	i, _ := slices.BinarySearchFunc(s.list, written, compareDots[V])
-	s.list = slices.Insert(s.list, i, written)
+	delta.shared.context.add(append(s.dots(), written.dot)...)
+	s.list = []dotValue[V]{written}
 	return c.passToParent(delta)
 }
 
@@ -70,11 +66,20 @@ func (s *dotValues[V]) removeAll() dotStore {
 	return s.newEmpty()
 }
 
-func (s *dotValues[V]) since(known vclock.Clock) (newer dotStore, omitted []vclock.Dot) {
-	if dots := s.dots(); containsAll(known, dots) {
-		return s.newEmpty(), dots
+func (s *dotValues[V]) since(known vclock.Clock, _ bool) (newer dotStore, omitted []vclock.Dot) {
+	rest, omitted := s.without(func(v dotValue[V]) bool { return known.Contains(v.dot) })
+	return &rest, omitted
+}
+
+func (s *dotValues[V]) without(omit func(dotValue[V]) bool) (rest dotValues[V], omitted []vclock.Dot) {
+	for _, v := range s.list {
+		if omit(v) {
+			omitted = append(omitted, v.dot)
+		} else {
+			rest.list = append(rest.list, v)
+		}
 	}
-	return s, nil
+	return rest, omitted
 }
 
 func (s *dotValues[V]) appendBinary(b []byte, c *causalContext) ([]byte, error) {

@@ -100,30 +100,13 @@ func encodeKey[K comparable](key K) ([]byte, error) {
 	return encoded, nil
 }
 
-// checkKeys panics if an element or key cannot be encoded. Otherwise the state could never be
-// saved again. Call it before the first change.
+// checkKeys panics if an element or key is not equal to itself, such as NaN. It could never be found
+// or removed. Call it before the first change.
 func checkKeys[K comparable](keys ...K) {
-	if isAlwaysEncodable[K]() {
-		return
-	}
-	for _, key := range keys {
-		if _, err := encodeKey(key); err != nil {
-			panic(fmt.Errorf("crdt: cannot add an element or key: %w", err))
+	for i, key := range keys {
+		if key != keys[i] {
+			panic(fmt.Errorf("crdt: cannot add an element or key: %w: %v is not equal to itself", ErrUnsupported, key))
 		}
-	}
-}
-
-// checkValue panics if a value cannot be encoded.
-func checkValue[V any](value V) {
-	if isAlwaysEncodable[V]() {
-		return
-	}
-	encoded, err := binaryvalue.Append(nil, value)
-	if err == nil {
-		_, err = binaryvalue.Decode[V](encoded)
-	}
-	if err != nil {
-		panic(fmt.Errorf("crdt: cannot add a value: %w", err))
 	}
 }
 

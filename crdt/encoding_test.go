@@ -275,65 +275,6 @@ func roundTrip[E comparable](t *testing.T, elements ...E) {
 	require.False(t, back.Merge(s))
 }
 
-// An element that cannot be encoded would be in the way each time that the state is saved.
-func TestUnsupportedElementsAreRefused(t *testing.T) {
-	type pair = [2]int
-	type noDecoder struct{ onlyEncodes }
-	bad, brokenPoint := pair{1, 2}, point{X: 0xff}
-	for name, add := range map[string]func(){
-		"GSet":                  func() { new(crdt.GSet[pair]).Add(bad) },
-		"TwoPhaseSet":           func() { new(crdt.TwoPhaseSet[pair]).Add(bad) },
-		"TwoPhaseSet, Remove":   func() { new(crdt.TwoPhaseSet[pair]).Remove(bad) },
-		"LWWSet":                func() { new(crdt.LWWSet[pair]).Add(1, bad) },
-		"LWWSet, Remove":        func() { new(crdt.LWWSet[pair]).Remove(1, bad) },
-		"ORSet":                 func() { crdt.NewORSet[pair]("a").Add(bad) },
-		"RWSet":                 func() { crdt.NewRWSet[pair]("a").Add(bad) },
-		"RWSet, Remove":         func() { crdt.NewRWSet[pair]("a").Remove(bad) },
-		"LWWMap, key":           func() { crdt.NewLWWMap[pair, int]("a").Set(1, bad, 1) },
-		"LWWMap, Remove":        func() { crdt.NewLWWMap[pair, int]("a").Remove(1, bad) },
-		"LWWMap, value":         func() { crdt.NewLWWMap[int, pair]("a").Set(1, 1, bad) },
-		"LWWRegister":           func() { crdt.NewLWWRegister[pair]("a").Set(1, bad) },
-		"MVRegister":            func() { crdt.NewMVRegister[pair]("a").Set(bad) },
-		"ORMap":                 func() { crdt.NewORMap[pair, *crdt.GCounter]("a").Update(bad, func(*crdt.GCounter) {}) },
-		"pointer":               func() { new(crdt.GSet[*point]).Add(&point{1, 2}) },
-		"NaN":                   func() { new(crdt.GSet[float64]).Add(math.NaN()) },
-		"value without decoder": func() { crdt.NewMVRegister[noDecoder]("a").Set(noDecoder{}) },
-		"time with a zone":      func() { crdt.NewORSet[time.Time]("a").Add(time.Now().In(time.FixedZone("there", 3600))) },
-		"monotonic time":        func() { crdt.NewORSet[time.Time]("a").Add(time.Now()) },
-	} {
-		err := recoverError(t, add)
-		require.ErrorIs(t, err, crdt.ErrUnsupported, name)
-		require.ErrorContains(t, err, "crdt: cannot add", name)
-	}
-	require.ErrorIs(t, recoverError(t, func() { crdt.NewLWWMap[string, point]("a").Set(1, "k", brokenPoint) }), errPoint)
-	require.ErrorIs(t, recoverError(t, func() { crdt.NewORSet[point]("a").Add(point{}, brokenPoint) }), errPoint)
-
-	points := crdt.NewORSet[point]("a")
-	require.Panics(t, func() { points.Add(point{}, brokenPoint) })
-	require.Zero(t, points.Len(), "nothing is added, because there is no delta for it")
-
-	_, err := crdt.NewORSet[pair]("a").AppendBinary(nil)
-	require.NoError(t, err, "an empty set can be encoded")
-	require.ErrorIs(t, new(crdt.ORSet[pair]).UnmarshalBinary([]byte("\x01\x0b\x00\x01\x01a\x01\x01\x00\x01\x01y\x01\x00\x01")), crdt.ErrUnsupported)
-	require.ErrorIs(t, new(crdt.GSet[point]).UnmarshalBinary([]byte("\x01\x08\x01\x01x")), errPoint)
-}
-
-type onlyEncodes struct{}
-
-func (onlyEncodes) MarshalBinary() ([]byte, error) { return nil, nil }
-
-// recoverError returns the error with which a function panics.
-func recoverError(t *testing.T, f func()) (err error) {
-	t.Helper()
-	defer func() {
-		var isError bool
-		err, isError = recover().(error)
-		require.True(t, isError, "must panic with an error")
-	}()
-	f()
-	return nil
-}
-
 func TestReplicaNamesThatAreTooLong(t *testing.T) {
 	long := strings.Repeat("x", crdt.MaxName+1)
 	for _, change := range []func(){

@@ -30,7 +30,8 @@ var (
 	// name of a replica exceeds MaxName.
 	ErrTooLarge = errors.New("crdt: too large")
 	// ErrUnsupported reports that an element, key or value cannot be encoded. The
-	// package documentation lists the types that can. Adding others panics with this error.
+	// package documentation lists the types that can. It also reports a saved struct
+	// with a field that its type does not have.
 	ErrUnsupported = binaryvalue.ErrUnsupported
 	// ErrRights reports that a replica has tried to take or give more of a
 	// BoundedCounter than it has the right to.

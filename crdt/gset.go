@@ -121,10 +121,10 @@ func (s GSet[E]) String() string { return valueText(&s) }
 func (s *GSet[E]) valueJSON() ([]byte, error) { return marshalSet(s.All()) }
 
 func (*GSet[E]) newEmpty() *GSet[E] { return new(GSet[E]) }
-func (*GSet[E]) newStore() dotStore { return new(dotValues[*GSet[E]]) }
+func (*GSet[E]) newStore() dotStore { return new(dotChanges[*GSet[E]]) }
 
 func (*GSet[E]) viewOf(parent *causalCRDT) *GSet[E] {
-	s := mergeIntoView(parent, new(GSet[E]))
-	s.parent = parent
-	return s
+	view := *mergedChanges[*GSet[E]](parent)
+	view.parent = parent
+	return &view
 }

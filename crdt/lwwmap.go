@@ -29,7 +29,6 @@ func NewLWWMap[K comparable, V any](replica string) *LWWMap[K, V] {
 // Set writes the value of a key and returns the delta. The write always takes effect here, like
 // in [LWWRegister.Set].
 func (m *LWWMap[K, V]) Set(stamp vclock.Stamp, key K, value V) *LWWMap[K, V] {
-	checkValue(value)
 	return m.addWrite(key, lwwWrite[V]{stamp: stamp, value: value})
 }
 
@@ -113,7 +112,12 @@ func (m *LWWMap[K, V]) MergeChanges(other *LWWMap[K, V]) (changed []K) {
 // it dropped. Choose a time that is so long ago that no older write can still arrive.
 // Otherwise a removed key can come back. Compact frees no memory if the map is a value of
 // an ORMap.
+//
+// It does nothing to a value in an ORMap.
 func (m *LWWMap[K, V]) Compact(before vclock.Stamp) (dropped int) {
+	if m.parent != nil {
+		return 0
+	}
 	for key, write := range m.writes.all() {
 		if write.removed && write.stamp < before {
 			m.writes.delete(key)
@@ -168,10 +172,10 @@ func (m *LWWMap[K, V]) valueJSON() ([]byte, error) {
 }
 
 func (*LWWMap[K, V]) newEmpty() *LWWMap[K, V] { return new(LWWMap[K, V]) }
-func (*LWWMap[K, V]) newStore() dotStore      { return new(dotValues[*LWWMap[K, V]]) }
+func (*LWWMap[K, V]) newStore() dotStore      { return new(dotChanges[*LWWMap[K, V]]) }
 
 func (*LWWMap[K, V]) viewOf(parent *causalCRDT) *LWWMap[K, V] {
-	m := mergeIntoView(parent, NewLWWMap[K, V](parent.shared.name))
-	m.parent = parent
-	return m
+	view := *mergedChanges[*LWWMap[K, V]](parent)
+	view.name, view.parent = parent.shared.name, parent
+	return &view
 }

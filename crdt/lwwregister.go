@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"math"
 	"reflect"
 	"strings"
@@ -34,7 +35,10 @@ func (w *lwwWrite[V]) isAfter(other *lwwWrite[V]) bool {
 	}
 	ours, err := binaryvalue.Append(nil, w.value)
 	theirs, err2 := binaryvalue.Append(nil, other.value)
-	return err == nil && err2 == nil && bytes.Compare(ours, theirs) > 0 &&
+	if err != nil || err2 != nil { // such values never leave this process
+		ours, theirs = fmt.Appendf(nil, "%#v", w.value), fmt.Appendf(nil, "%#v", other.value)
+	}
+	return bytes.Compare(ours, theirs) > 0 &&
 		!reflect.DeepEqual(w.value, other.value) // a value with a map may have several encodings
 }
 
@@ -100,7 +104,6 @@ func NewLWWRegister[V any](replica string) *LWWRegister[V] {
 // value has a higher timestamp than stamp, the new one gets the next timestamp after it.
 func (r *LWWRegister[V]) Set(stamp vclock.Stamp, value V) *LWWRegister[V] {
 	r.mustBeWritable()
-	checkValue(value)
 	stamp = stampAfter(stamp, r.write.stamp, r.write.replica != "")
 	delta := &LWWRegister[V]{write: lwwWrite[V]{stamp: stamp, replica: r.name, value: value}}
 	recordInMap(r.parent, delta)
@@ -179,10 +182,10 @@ func (r *LWWRegister[V]) valueJSON() ([]byte, error) {
 }
 
 func (*LWWRegister[V]) newEmpty() *LWWRegister[V] { return new(LWWRegister[V]) }
-func (*LWWRegister[V]) newStore() dotStore        { return new(dotValues[*LWWRegister[V]]) }
+func (*LWWRegister[V]) newStore() dotStore        { return new(dotChanges[*LWWRegister[V]]) }
 
 func (*LWWRegister[V]) viewOf(parent *causalCRDT) *LWWRegister[V] {
-	r := mergeIntoView(parent, NewLWWRegister[V](parent.shared.name))
-	r.parent = parent
-	return r
+	view := *mergedChanges[*LWWRegister[V]](parent)
+	view.name, view.parent = parent.shared.name, parent
+	return &view
 }

@@ -118,7 +118,12 @@ func (s *LWWSet[E]) merge(other *LWWSet[E]) (changed bool) {
 
 // Compact drops the elements that were removed before the given timestamp, and returns how
 // many it dropped. [LWWMap.Compact] explains how to choose the time.
+//
+// It does nothing to a value in an ORMap.
 func (s *LWWSet[E]) Compact(before vclock.Stamp) (dropped int) {
+	if s.parent != nil {
+		return 0
+	}
 	for element, last := range s.changes.all() {
 		if !last.added && last.stamp < before {
 			s.changes.delete(element)
@@ -176,10 +181,10 @@ func (s LWWSet[E]) String() string { return valueText(&s) }
 func (s *LWWSet[E]) valueJSON() ([]byte, error) { return marshalSet(s.All()) }
 
 func (*LWWSet[E]) newEmpty() *LWWSet[E] { return new(LWWSet[E]) }
-func (*LWWSet[E]) newStore() dotStore   { return new(dotValues[*LWWSet[E]]) }
+func (*LWWSet[E]) newStore() dotStore   { return new(dotChanges[*LWWSet[E]]) }
 
 func (*LWWSet[E]) viewOf(parent *causalCRDT) *LWWSet[E] {
-	s := mergeIntoView(parent, new(LWWSet[E]))
-	s.parent = parent
-	return s
+	view := *mergedChanges[*LWWSet[E]](parent)
+	view.parent = parent
+	return &view
 }

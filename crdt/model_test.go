@@ -84,6 +84,9 @@ func (m modelTest[S]) run(t *testing.T) {
 	for seed := range uint64(60) {
 		m.runSeed(t, seed)
 	}
+	for seed := range uint64(2) {
+		m.loseEachDelta(t, seed)
+	}
 }
 
 // runSeed makes a random history. Deltas arrive late, repeatedly, out of order or never.

@@ -29,9 +29,7 @@ func (r *MVRegister[V]) values() *dotValues[V] {
 
 // Set writes a value that replaces all values known here, and returns the delta.
 func (r *MVRegister[V]) Set(value V) *MVRegister[V] {
-	checkValue(value)
-	replacesAll := func(vclock.Dot) bool { return true }
-	return &MVRegister[V]{r.values().write(&r.causalCRDT, value, replacesAll)}
+	return &MVRegister[V]{r.values().write(&r.causalCRDT, value)}
 }
 
 // Clear removes all values that are known here and returns the delta.

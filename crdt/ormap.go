@@ -60,6 +60,11 @@ func (n nestedStore[V]) sameVisibleValue(nestedStore[V]) bool { return false }
 
 func (n nestedStore[V]) removalMarker() nestedStore[V] { return nestedStore[V]{n.removeAll()} }
 
+func (n nestedStore[V]) since(known vclock.Clock, isDelta bool) (newer nestedStore[V], omitted []vclock.Dot) {
+	newer.dotStore, omitted = n.dotStore.since(known, isDelta)
+	return newer, omitted
+}
+
 func (nestedStore[V]) decode(r *reader, c *causalContext, isDelta bool) nestedStore[V] {
 	n := newNestedStore[V]()
 	n.dotStore.decode(r, c, isDelta)
@@ -167,7 +172,8 @@ func (m *ORMap[K, V]) Len() (n int) {
 }
 
 // Since returns a delta with all changes that a peer with this clock lacks. The peer gets its
-// clock from Seen.
+// clock from Seen. The sums of the older changes of counters are always included, because a clock
+// cannot show that they have arrived.
 func (m *ORMap[K, V]) Since(known vclock.Clock) *ORMap[K, V] { return &ORMap[K, V]{m.since(known)} }
 
 // MergeChanges merges like Merge and returns the keys that were added, changed or removed.

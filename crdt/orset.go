@@ -37,12 +37,25 @@ func (s *ORSet[E]) elements() *orElements[E] {
 // Add adds elements and returns the delta. A concurrent removal does not remove them.
 func (s *ORSet[E]) Add(elements ...E) *ORSet[E] {
 	s.mustBeWritable()
-	delta := newDelta(s.newStore())
 	checkKeys(elements...)
-	for _, element := range elements {
-		s.elements().set(element, dotSet{s.newDot()}, delta)
+	var block struct { // all parts of a small delta in one allocation
+		delta    ORSet[E]
+		shared   sharedState
+		store    orElements[E]
+		replicas [1]seenChanges
+		ranges   [2]counterRange
 	}
-	return &ORSet[E]{s.passToParent(delta)}
+	block.shared.isDelta = true
+	block.delta.shared, block.delta.store = &block.shared, &block.store
+	if len(elements) > 0 {
+		block.replicas[0] = seenChanges{s.shared.startChange(true), block.ranges[:0]}
+		block.shared.context.replicas = block.replicas[:]
+	}
+	for _, element := range elements {
+		s.elements().set(element, dotSet{s.newDot()}, &block.delta.causalCRDT)
+	}
+	s.passToParent(&block.delta.causalCRDT)
+	return &block.delta
 }
 
 // Remove removes elements and returns the delta. It removes only additions that are known

@@ -109,3 +109,13 @@ func TestAddAndRemoveSeveralElements(t *testing.T) {
 	require.Zero(t, new(crdt.ORSet[string]).Len())
 	require.False(t, b.Merge(a.Add()), "no elements, no change")
 }
+
+func TestAddAllocatesTwice(t *testing.T) {
+	set := crdt.NewORSet[int]("a")
+	set.Add(0, 1, 2)
+	n := 0
+	require.LessOrEqual(t, testing.AllocsPerRun(100, func() {
+		n++
+		set.Add(n % 3)
+	}), 2.0)
+}

@@ -42,6 +42,13 @@ func (c rwChanges) merge(theirs rwChanges, info *mergeInfo) (merged rwChanges, c
 	return rwChanges{added, removals}, addedChanged || removalsChanged
 }
 
+func (c rwChanges) since(known vclock.Clock, _ bool) (newer rwChanges, omitted []vclock.Dot) {
+	if dots := c.dots(); containsAll(known, dots) {
+		return rwChanges{}, dots
+	}
+	return c, nil
+}
+
 func (c rwChanges) appendBinary(b []byte, context *causalContext) ([]byte, error) {
 	b, _ = c.added.appendBinary(b, context) // a dotSet returns no error
 	return c.removals.appendBinary(b, context)

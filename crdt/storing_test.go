@@ -76,7 +76,8 @@ func TestAllDocumentedElementsAreAccepted(t *testing.T) {
 }
 
 func TestNilPointerIsRefused(t *testing.T) {
-	require.ErrorIs(t, recoverError(t, func() { crdt.NewMVRegister[*point]("a").Set(nil) }), crdt.ErrUnsupported)
+	_, err := crdt.NewMVRegister[*point]("a").Set(nil).MarshalBinary()
+	require.ErrorIs(t, err, crdt.ErrUnsupported)
 }
 
 // A program can save the merged deltas of an object as its state.

@@ -78,8 +78,9 @@ func (s *TwoPhaseSet[E]) merge(other *TwoPhaseSet[E]) (changed bool) {
 		s.added.elements.delete(element)
 	}
 	for element := range other.added.All() {
-		if !s.removed.Contains(element) {
-			changed = s.added.Merge(new(GSet[E]).Add(element)) || changed
+		if !s.removed.Contains(element) && !s.added.Contains(element) {
+			s.added.elements.put(element, struct{}{})
+			changed = true
 		}
 	}
 	return changed
@@ -137,10 +138,10 @@ func (s TwoPhaseSet[E]) String() string { return valueText(&s) }
 func (s *TwoPhaseSet[E]) valueJSON() ([]byte, error) { return marshalSet(s.All()) }
 
 func (*TwoPhaseSet[E]) newEmpty() *TwoPhaseSet[E] { return new(TwoPhaseSet[E]) }
-func (*TwoPhaseSet[E]) newStore() dotStore        { return new(dotValues[*TwoPhaseSet[E]]) }
+func (*TwoPhaseSet[E]) newStore() dotStore        { return new(dotChanges[*TwoPhaseSet[E]]) }
 
 func (*TwoPhaseSet[E]) viewOf(parent *causalCRDT) *TwoPhaseSet[E] {
-	s := mergeIntoView(parent, new(TwoPhaseSet[E]))
-	s.parent = parent
-	return s
+	view := *mergedChanges[*TwoPhaseSet[E]](parent)
+	view.parent = parent
+	return &view
 }
