@@ -22,6 +22,6 @@ func TestCompactKeepsUnsavedEntries(t *testing.T) {
 	require.EqualValues(t, 4, c.CommitIndex(), "committed before it is saved")
 	n := &Node{core: c}
 	c.SnapshotSaved(SnapshotInfo{Index: 4, Term: 1})
-	n.compactLog(4)
+	(&retention{node: n}).snapshotTaken(0, 4)
 	require.EqualValues(t, 2, n.saver.compactTo, "entries 3 and 4 are not saved")
 }

@@ -105,7 +105,7 @@ type Config struct {
 	// entries applied since the last snapshot reach either limit. With higher limits, the node
 	// needs more memory and longer restarts. With lower ones, it writes more. The minimum is 1,
 	// the defaults are DefaultSnapshotEntries and DefaultSnapshotBytes. With the defaults and a
-	// DurableStateMachine, the node also waits until these entries have a sixteenth of the size
+	// DurableStateMachine, the node also waits until these entries have 1/32 of the size
 	// of the last snapshot, or 1 GiB.
 	SnapshotEntries int
 	SnapshotBytes   int64

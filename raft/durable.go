@@ -19,7 +19,8 @@ import (
 //   - Restore sets the index to 0, before or together with its first change.
 //
 // The state belongs to the Storage of the node. Keep both in one directory, and move or
-// delete them together. Start returns ErrInvalid if the state is ahead of the log.
+// delete them together. Start returns ErrInvalid if the state is ahead of the log. Set
+// wal.Config.DisableSnapshotCheck, or wal.Open still reads the whole snapshot.
 type DurableStateMachine interface {
 	StateMachine
 
@@ -42,7 +43,7 @@ type DurableStateMachine interface {
 // reached a fraction of the last snapshot. So the bytes written for a command do not grow with
 // the state, until the log, which is in memory, reaches maxDurableLog.
 const (
-	snapshotToLogRatio = 16
+	snapshotToLogRatio = 32
 	maxDurableLog      = 1 << 30
 )
 

@@ -29,7 +29,7 @@ type Host struct {
 	closing   sync.Once
 
 	servedPieces atomic.Int64 // pieces of snapshots that are being read for other nodes
-	fetches      atomic.Int64 // snapshots that are being copied from other nodes
+	fetches      fetchWindows // for snapshots that are being copied from other nodes
 
 	mu            sync.RWMutex
 	groups        map[string]*Node // nil while the node of a group is starting

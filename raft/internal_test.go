@@ -62,6 +62,7 @@ func storageOfGroup(t *testing.T, voters ...string) *MemoryStorage {
 		save()
 	}
 	require.Equal(t, core.Leader, c.Role())
+	storage.hard.Commit = 1
 	return storage
 }
 

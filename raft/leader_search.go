@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/parley-go/parley/transport"
 )
@@ -20,8 +19,7 @@ type leaderSearch struct {
 	nodes    []string
 	services []string
 	term     uint64 // the lowest term of the leader
-	timeout  time.Duration
-	askWhy   bool // also ask the nodes why they have no leader
+	askWhy   bool   // also ask the nodes why they have no leader
 }
 
 // run asks all nodes at the same time, until accept returns nil for a response. Otherwise the
@@ -33,7 +31,7 @@ func (s *leaderSearch) run(ctx context.Context, accept func(service string, resp
 	reports := make([]nodeReport, len(errs))
 	var requests sync.WaitGroup
 	for i := range errs {
-		to := requestTarget{s.nodes[i/len(s.services)], s.services[i%len(s.services)], s.timeout}
+		to := requestTarget{s.nodes[i/len(s.services)], s.services[i%len(s.services)], leaderTimeout}
 		requests.Go(func() {
 			response, err := s.requests.call(ctx, to, &request{op: opLeader, data: binary.AppendUvarint(nil, s.term)})
 			if err == nil {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	maxBody       = 2 * maxAppendBytes // of messages of one group
-	maxOutboxBody = 32 << 10           // of heartbeats of many groups
+	maxBody       = 64 << 10 // of several messages of one group; a slow link delivers no part of a body early
+	maxOutboxBody = 32 << 10 // of heartbeats of many groups
 )
 
 // An encodeBuffer holds an encoded body.
@@ -50,7 +50,7 @@ func (h *Host) send(n *Node, out *outbox) {
 	}
 	clear(messages)
 	n.core.Messages = messages[:0]
-	if cap(buffer.body) > 2*maxBody {
+	if cap(buffer.body) > 4*maxAppendBytes {
 		buffer.body = nil
 	}
 }

@@ -25,10 +25,6 @@ const (
 	checksumSize       = 4
 )
 
-// keptSnapshots limits the log that the node keeps for a follower that is still copying an
-// old snapshot. That log reaches back at most this many snapshots.
-const keptSnapshots = 4
-
 var errSnapshot = errors.New("raft: damaged snapshot")
 
 func newChecksum() hash.Hash32 { return crc32.New(crc32.MakeTable(crc32.Castagnoli)) }
@@ -142,29 +138,10 @@ func (n *Node) finishSnapshot(info SnapshotInfo, err error, callers []chan error
 		n.stats.Snapshots++
 		n.log(slog.LevelInfo, "snapshot taken", slog.Uint64("index", info.Index))
 		n.core.SnapshotSaved(info)
-		n.compactLog(info.Index)
+		n.retention.snapshotTaken(now, info.Index)
 		if d := &n.applier.durable; d.machine != nil {
 			d.due = info.Index
 		}
-	}
-}
-
-// compactLog removes the entries before a new snapshot, except for the last KeepEntries.
-// If a follower is copying an older snapshot, it also keeps the entries after that one.
-// Otherwise a slow follower would need the next snapshot as soon as it has copied this
-// one. The caller holds mu.
-func (n *Node) compactLog(index uint64) {
-	if len(n.recentSnapshotIndexes) == keptSnapshots {
-		n.recentSnapshotIndexes = append(n.recentSnapshotIndexes[:0], n.recentSnapshotIndexes[1:]...)
-	}
-	n.recentSnapshotIndexes = append(n.recentSnapshotIndexes, index)
-	to := index - min(index, uint64(n.config.KeepEntries))
-	for _, s := range n.snapshots.open {
-		to = min(to, max(s.info.Index, n.recentSnapshotIndexes[0]))
-	}
-	if to >= n.core.FirstIndex() {
-		n.core.Compact(to)
-		n.saver.compactTo = n.core.FirstIndex() - 1 // the core keeps entries that are not saved yet
 	}
 }
 

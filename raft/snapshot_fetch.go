@@ -9,25 +9,15 @@ import (
 	"log/slog"
 	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/codec"
 )
 
-const (
-	// fetchWindow is the number of pieces that a node requests at the same time. It is
-	// small, because heartbeats on the same connection wait for these pieces.
-	fetchWindow = 8
-	// maxFetches is the number of groups of a host that use the whole window. If more
-	// groups copy snapshots, the others request one piece at a time.
-	maxFetches = 64
-	// sourceTimeout is the number of election timeouts after which a node gives up a
-	// snapshot if no piece arrives.
-	sourceTimeout = 10
-)
+// sourceTimeout is the number of election timeouts after which a node gives up a snapshot if no
+// piece arrives.
+const sourceTimeout = 10
 
 var (
 	errNotNeeded     = errors.New("raft: the node has received the entries of the snapshot")
@@ -45,8 +35,7 @@ type snapshotFetch struct {
 	node   *Node
 	info   SnapshotInfo
 	source string // the leader that has offered the snapshot
-
-	lastAnswer atomic.Int64 // time of the last answer from source
+	window *fetchWindow
 }
 
 // startFetch starts to copy the snapshot that the leader offers. The caller holds mu.
@@ -63,8 +52,8 @@ func (n *Node) startFetch() {
 func (f *snapshotFetch) run(ctx context.Context) {
 	err := fmt.Errorf("%w: %w", errSaveSnapshot, errStorageExited) // the error if fetch never returns
 	defer func() { f.finish(err) }()
-	f.node.host.fetches.Add(1)
-	defer f.node.host.fetches.Add(-1)
+	f.window = f.node.host.fetches.join(f.source)
+	defer f.node.host.fetches.leave(f.source)
 	err = f.fetch(ctx)
 }
 
@@ -97,15 +86,10 @@ func (f *snapshotFetch) finish(err error) {
 // fetch requests all pieces, writes them in order, and commits the snapshot.
 func (f *snapshotFetch) fetch(ctx context.Context) error {
 	n := f.node
-	first, err := f.requestPiece(ctx, 0)
+	first, err := f.requestFirstPiece(ctx)
 	if err != nil {
 		return err
 	}
-	var info SnapshotInfo
-	if err := info.UnmarshalBinary(first.info); err != nil {
-		return fmt.Errorf("%w, from %s", err, f.source)
-	}
-	f.info.Membership, f.info.Registry = info.Membership, info.Registry
 	w, err := n.config.Storage.CreateSnapshot(f.info)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errSaveSnapshot, err)
@@ -126,6 +110,28 @@ func (f *snapshotFetch) fetch(ctx context.Context) error {
 	return nil
 }
 
+// requestFirstPiece returns the first piece, and completes f.info. If the source has replaced the
+// snapshot since its offer, the fetch continues with the newest one.
+func (f *snapshotFetch) requestFirstPiece(ctx context.Context) (snapshotPiece, error) {
+	if err := f.acquire(ctx); err != nil {
+		return snapshotPiece{}, err
+	}
+	first, err := f.requestPiece(ctx, f.info.Index, 0)
+	f.node.mu.Lock()
+	replaced := f.node.core.OfferedSnapshot.Index > f.info.Index
+	f.node.mu.Unlock()
+	if replaced && errors.As(err, new(*remoteError)) && f.acquire(ctx) == nil {
+		first, err = f.requestPiece(ctx, 0, 0)
+	}
+	if err != nil {
+		return first, err
+	}
+	if err := f.info.UnmarshalBinary(first.info); err != nil {
+		return first, fmt.Errorf("%w, from %s", err, f.source)
+	}
+	return first, nil
+}
+
 // copyPieces writes the first piece, and requests and writes the others.
 func (f *snapshotFetch) copyPieces(ctx context.Context, first snapshotPiece, w SnapshotWriter) error {
 	type result struct {
@@ -136,10 +142,6 @@ func (f *snapshotFetch) copyPieces(ctx context.Context, first snapshotPiece, w S
 	var requests sync.WaitGroup
 	defer requests.Wait()
 	defer cancel()
-	window := fetchWindow
-	if f.node.host.fetches.Load() > maxFetches {
-		window = 1
-	}
 	content := checksumVerifier{sum: newChecksum(), remaining: first.size - checksumSize}
 	size := uint64(len(first.data)) // of all pieces except the last one
 	requested := size
@@ -149,10 +151,13 @@ func (f *snapshotFetch) copyPieces(ctx context.Context, first snapshotPiece, w S
 			return fmt.Errorf("%w: %w", errSaveSnapshot, err)
 		}
 		_, _ = content.Write(data) // the error is always nil
-		for len(pending) < window && requested < first.size {
+		for len(pending) < f.window.share() && requested < first.size {
+			if err := f.acquire(ctx); err != nil {
+				return err
+			}
 			offset, done := requested, make(chan result, 1)
 			requests.Go(func() {
-				piece, err := f.requestPiece(ctx, offset)
+				piece, err := f.requestPiece(ctx, f.info.Index, offset)
 				if err == nil && (piece.size != first.size || uint64(len(piece.data)) != min(size, first.size-offset)) {
 					err = fmt.Errorf("%w: %s has sent a piece of another snapshot", errSnapshot, f.source)
 				}
@@ -172,39 +177,78 @@ func (f *snapshotFetch) copyPieces(ctx context.Context, first snapshotPiece, w S
 	}
 }
 
+// acquire waits for a place in the window. The wait counts as silence of the source, so that
+// many groups give up a dead source at the same time.
+func (f *snapshotFetch) acquire(ctx context.Context) error {
+	began := f.node.host.now()
+	if err := f.window.acquire(ctx); err != nil {
+		return err
+	}
+	if f.sourceIsGone(began) {
+		f.window.release()
+		return errNoAnswer
+	}
+	return nil
+}
+
 // requestPiece requests the piece at an offset until the source answers, or until there
-// is a reason to give up the snapshot.
-func (f *snapshotFetch) requestPiece(ctx context.Context, offset uint64) (snapshotPiece, error) {
+// is a reason to give up the snapshot. It releases the caller's place in the window.
+func (f *snapshotFetch) requestPiece(ctx context.Context, index, offset uint64) (snapshotPiece, error) {
 	n := f.node
-	for began := n.host.now(); ; {
-		sent := n.host.now()
+	q := request{op: opSnapshot, index: index, term: f.info.Term, offset: offset}
+	for began, timeout := n.host.now(), n.config.Election; ; {
 		if err := f.checkNeeded(); err != nil {
+			f.window.release()
 			return snapshotPiece{}, err
 		}
-		limited, cancel := context.WithTimeout(ctx, n.config.Election)
-		response, err := n.requests.call(limited, n.target(f.source), &request{op: opSnapshot, index: f.info.Index, term: f.info.Term, offset: offset})
-		cancel()
-		answered := err == nil || errors.As(err, new(*remoteError))
-		if answered {
-			f.lastAnswer.Store(int64(n.host.now()))
+		sent := n.host.now()
+		response, err := f.call(ctx, &q, timeout)
+		if err == nil {
+			f.window.arrived(sent, n.host.now(), n.config.Election/8, len(response))
+		} else {
+			f.window.failed()
 		}
+		f.window.release()
 		switch {
 		case err == nil:
 			return decodePiece(response)
-		case answered && !errors.Is(err, ErrOverloaded):
+		case errors.Is(err, errTimeout) && offset == 0: // the time that a piece needs is not known yet
+			timeout *= 2
+		case errors.Is(err, ErrOverloaded):
+			began = n.host.now() // the source is not silent
+		case errors.As(err, new(*remoteError)):
 			return snapshotPiece{}, err // the source does not have the snapshot any more
 		}
-		if err := f.checkSourceTimeout(began, sent); err != nil {
+		if f.sourceIsGone(began) {
+			return snapshotPiece{}, fmt.Errorf("%w: %w", errNoAnswer, err)
+		}
+		if err := sleep(ctx, n.config.Heartbeat); err != nil {
 			return snapshotPiece{}, err
 		}
-		timer := time.NewTimer(n.config.Heartbeat)
-		select {
-		case <-timer.C:
-		case <-ctx.Done():
-			timer.Stop()
-			return snapshotPiece{}, contexterror.Of(ctx)
+		if err := f.acquire(ctx); err != nil {
+			return snapshotPiece{}, err
 		}
 	}
+}
+
+// call sends one request. It returns errTimeout if the request is lost.
+func (f *snapshotFetch) call(ctx context.Context, q *request, timeout time.Duration) ([]byte, error) {
+	n := f.node
+	sent := n.host.now()
+	ctx, cancel := context.WithCancelCause(ctx)
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	defer cancel(nil)
+	watcher.Go(func() {
+		for sleep(ctx, n.config.Heartbeat) == nil {
+			if f.window.isLost(sent, n.host.now(), timeout) || f.sourceIsGone(sent) {
+				cancel(errTimeout)
+			}
+		}
+	})
+	target := n.target(f.source)
+	target.timeout = maxFetchWindow * sourceTimeout * n.config.Election // the watcher ends the call earlier
+	return n.requests.call(ctx, target, q)
 }
 
 // checkNeeded returns an error if the node does not need the snapshot any more.
@@ -221,20 +265,18 @@ func (f *snapshotFetch) checkNeeded() error {
 	return nil
 }
 
-// checkSourceTimeout returns an error if the source has not answered for too long. began is the
-// time of the first request for a piece, and sent that of the latest one. If there is
-// another leader, one request without an answer is enough, because the node can copy the
-// snapshot of that leader.
-func (f *snapshotFetch) checkSourceTimeout(began, sent time.Duration) error {
+// sourceIsGone reports whether the source has sent no piece for too long since the time began. If
+// there is another leader, one election timeout is enough, because the node can copy the snapshot
+// of that leader.
+func (f *snapshotFetch) sourceIsGone(began time.Duration) bool {
 	n := f.node
-	lastAnswer := time.Duration(f.lastAnswer.Load())
+	limit := sourceTimeout * n.config.Election
 	n.mu.Lock()
-	otherLeader := n.core.Leader() != "" && n.core.Leader() != f.source
-	n.mu.Unlock()
-	if otherLeader && lastAnswer <= sent || n.host.now()-max(began, lastAnswer) >= sourceTimeout*n.config.Election {
-		return errNoAnswer
+	if n.core.Leader() != "" && n.core.Leader() != f.source {
+		limit = n.config.Election
 	}
-	return nil
+	n.mu.Unlock()
+	return f.window.silence(began, n.host.now()) >= limit
 }
 
 // A snapshotPiece is the answer to a request for a piece.

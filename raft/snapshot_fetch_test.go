@@ -287,7 +287,7 @@ func (c *countedTransport) Call(ctx context.Context, to, service string, request
 	return c.Transport.Call(ctx, to, service, request)
 }
 
-// A node requests several pieces at the same time, but not more than fetchWindow.
+// A node requests several pieces at the same time, but not more than maxFetchWindow.
 func TestSnapshotPiecesAreRequestedInParallel(t *testing.T) {
 	const size = 12 << 20
 	runFetchTest(t, tenMillisecondRTT, lateLearner, size, func(t *testing.T, d *fetchTest) {
@@ -299,8 +299,8 @@ func TestSnapshotPiecesAreRequestedInParallel(t *testing.T) {
 		took := c.done[0] - c.created[0]
 		total, most := counted.calls()
 		t.Logf("%d MiB in %v, %d calls, up to %d at a time", size>>20, took, total, most)
-		require.Less(t, took, 30*10*time.Millisecond, "210 pieces, 8 in each round trip")
-		require.LessOrEqual(t, most, 8)
+		require.Less(t, took, 10*10*time.Millisecond, "210 pieces, twice as many in each round trip")
+		require.LessOrEqual(t, most, 128)
 		require.Less(t, total, 220)
 	})
 }

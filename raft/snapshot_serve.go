@@ -55,6 +55,11 @@ func (n *Node) expireAllSnapshots() {
 // caller holds mu.
 func (n *Node) expireUnusedSnapshots(now time.Duration) {
 	for len(n.snapshots.open) > 0 && now-n.snapshots.open[0].lastUsed > openSnapshotTimeout*n.config.Election {
+		if s := n.snapshots.open[0]; n.retention.isHeld(s.info.Index) { // its requests may wait for those of other groups
+			n.snapshots.open = append(n.snapshots.open[1:], s)
+			s.lastUsed = now
+			continue
+		}
 		n.expireOldestSnapshot()
 	}
 }
@@ -72,8 +77,9 @@ func (n *Node) expireOldestSnapshot() {
 }
 
 // handlePieceRequest returns a piece of a snapshot to a follower: the size of the
-// snapshot, its description if it is the first piece, and the data.
-func (n *Node) handlePieceRequest(q *request) ([]byte, error) {
+// snapshot, its description if it is the first piece, and the data. Index 0 means the
+// newest snapshot.
+func (n *Node) handlePieceRequest(from string, q *request) ([]byte, error) {
 	served := &n.host.servedPieces
 	defer served.Add(-1)
 	if served.Add(1) > maxServedPieces {
@@ -92,6 +98,9 @@ func (n *Node) handlePieceRequest(q *request) ([]byte, error) {
 		return nil, err
 	}
 	defer n.releaseSnapshot(s)
+	n.mu.Lock()
+	n.retention.hold(n.host.now(), from, s.info.Index)
+	n.mu.Unlock()
 	size := uint64(s.Size())
 	if q.offset > size {
 		return nil, fmt.Errorf("%w: offset %d of %d bytes", errSnapshot, q.offset, size)
@@ -125,6 +134,9 @@ func (n *Node) openSnapshot(index, term uint64) (*openSnapshot, error) {
 		return nil, err
 	}
 	info := reader.Info()
+	if index == 0 {
+		index, term = info.Index, info.Term
+	}
 	now := n.lock()
 	defer n.flushAndUnlock(now, nil)
 	if info.Index != index || info.Term != term || n.closed {

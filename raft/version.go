@@ -14,8 +14,9 @@ import (
 // one increases the level. It sends the message only to nodes that have reported that level,
 // and appends the entry only when all members have.
 //
-//   - 0: everything except opReport.
-//   - 1: opReport. Unknown requests are refused, and unknown entries stop the node.
+//   - 0: everything except what later levels add.
+//   - 1: opReport, and opSnapshot with index 0. A node of level 0 returns an error for
+//     both. Unknown requests are refused, and unknown entries stop the node.
 const protocolLevel = 1
 
 // GroupVersion asks all voters and learners for their Config.Version, and returns the lowest.

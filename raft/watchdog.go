@@ -62,7 +62,10 @@ func (w *watchdog) tick(now time.Duration) {
 	w.warned = reason != ""
 	if w.warned && n.core.Role() == core.Leader && !w.handingOver {
 		w.handingOver = true
-		applied := w.machine.mark
+		applied := uint64(0) // the transfer itself waits until the voter has saved the log
+		if w.machine.age >= stallTimeout*n.config.Election {
+			applied = w.machine.mark
+		}
 		n.workers.Go(func() { w.handOver(applied, reason) })
 	}
 }

@@ -110,16 +110,19 @@ type Core struct {
 	registries []registryEntry
 	registered bool // of a leader: its own disk counts
 
-	config         Config
-	random         *draw.Stream
-	ownVoteDurable bool // of a candidate
-	noLeader       noLeaderReport
-	leaderState    leaderState
+	config             Config
+	random             *draw.Stream
+	ownVoteDurable     bool   // of a candidate
+	votesWithoutLeader int    // that this node has cast since it last knew a leader
+	yieldedTerm        uint64 // see yieldTo
+	noLeader           noLeaderReport
+	leaderState        leaderState
 
 	// Only a follower uses these.
 	ackPending         bool   // the leader waits for entries that are not saved yet
 	ackRound           uint64 // the heartbeat round of the latest append
 	installingSnapshot bool
+	installedIndex     uint64 // of the last snapshot from a leader
 }
 
 // A membershipEntry is a membership and the index of its entry in the log.
@@ -368,6 +371,7 @@ func (c *Core) setLeader(name string) {
 	c.leaderMatchIndex = c.commitIndex
 	c.ackPending, c.ackRound = false, 0 // the rounds of another leader mean nothing to this one
 	c.OfferedSnapshot = SnapshotInfo{}
+	c.votesWithoutLeader = 0
 	c.electionTimeout = c.electionTimeoutFor(name)
 }
 

@@ -141,11 +141,49 @@ func (c *Core) isMemberOrJoining(node string) bool {
 // A node knows its group for certain once the first registry is committed. Before that, a
 // new leader may replace the registry. Nodes with empty logs compare their voters.
 func (c *Core) isOtherGroup(m *Message) bool {
+	if m.Kind == MsgPreVote && m.Hint == adoptedMark && m.Index > 0 {
+		own := c.committedGroup()
+		return own != 0 && own>>adoptedShift != adoptedMark
+	}
 	if m.Kind == MsgPreVote && m.Hint != 0 {
 		own := c.firstVotersHash()
 		return own != 0 && own != m.Hint
 	}
-	return m.Group != c.group && m.Group != 0 && c.registries[c.registryAt(c.commitIndex)].Group != 0
+	return c.isOtherHistory(m.Group)
+}
+
+// A log without any registry comes from the time before disks were registered. A group that
+// continues such a log has adoptedMark in the upper bits of its id. So a node that still has
+// such a log can tell that group from one that was started with empty disks.
+const (
+	adoptedMark  = 0xad09
+	adoptedShift = 48
+	// restoredIndex is the lowest index of a group that was started from a backup.
+	restoredIndex = 1_000_000_000_000
+)
+
+// isOtherHistory reports whether the log of the group with an id must not replace that of
+// this node.
+func (c *Core) isOtherHistory(group uint64) bool {
+	switch {
+	case group == c.group || group == 0:
+		return false
+	case c.committedGroup() != 0:
+		return true
+	}
+	return c.hasLogWithoutRegistry() && group>>adoptedShift != adoptedMark
+}
+
+// committedGroup returns the id of the group if it is final, and 0 otherwise.
+func (c *Core) committedGroup() uint64 { return c.registries[c.registryAt(c.commitIndex)].Group }
+
+// hasLogWithoutRegistry reports whether the log began without a registry and without a backup.
+// It is valid while committedGroup is 0.
+func (c *Core) hasLogWithoutRegistry() bool {
+	if len(c.registries) > 1 && c.registries[1].index == 1 {
+		return false
+	}
+	return c.log.last() > 0 && c.log.last() < restoredIndex
 }
 
 // firstVotersHash returns a hash of Config.Voters. It returns 0 if there are none, or if
@@ -171,6 +209,9 @@ func (c *Core) disksThatVoted() (disks []Disk) {
 // entry also contains the membership.
 func (c *Core) appendFirstRegistry(disks []Disk) {
 	r := Registry{Group: cmp.Or(c.group, draw.Key(c.config.Disk, "raft group", strconv.FormatUint(c.term, 10))), Disks: disks}
+	if c.group == 0 && c.hasLogWithoutRegistry() {
+		r.Group = adoptedMark<<adoptedShift | r.Group>>(64-adoptedShift)
+	}
 	data, _ := r.AppendBinary(nil) // the errors are always nil
 	if c.log.last() == 0 {
 		data, _ = c.Membership().AppendBinary(data)

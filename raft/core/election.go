@@ -40,9 +40,20 @@ func (c *Core) startPreVote() {
 func (c *Core) startElection(force bool) {
 	c.becomeFollower(c.term+1, "")
 	c.role, c.vote, c.voteDisk, c.ownVoteDurable = Candidate, c.config.ID, c.config.Disk, false
-	c.electionDeadline = c.now + c.randomDuration(c.config.Election, 2*c.config.Election)
+	c.electionDeadline = c.now + c.electionDuration()
 	c.requestVotes(MsgVote, c.term, force)
 }
+
+// electionDuration returns the time that this node gives an election in which it has voted. It
+// grows after three elections without a winner, because saving the votes may take longer than
+// an election timeout.
+func (c *Core) electionDuration() time.Duration {
+	c.votesWithoutLeader++
+	factor := time.Duration(min(max(c.votesWithoutLeader-2, 1), maxElectionFactor))
+	return factor * c.randomDuration(c.config.Election, 2*c.config.Election)
+}
+
+const maxElectionFactor = 8
 
 // requestVotes sends a vote request, or a pre-vote request, to all other voters. A vote
 // request is for one disk, which must exist already: the one that has answered the
@@ -59,6 +70,9 @@ func (c *Core) requestVotes(kind MessageKind, term uint64, force bool) {
 		m := Message{Kind: kind, To: p.name, Term: term, Index: c.log.last(), LogTerm: c.log.lastTerm(), Force: force}
 		if kind == MsgPreVote {
 			m.Hint = c.firstVotersHash()
+			if c.group == 0 && c.hasLogWithoutRegistry() {
+				m.Hint = adoptedMark
+			}
 		}
 		if kind == MsgVote {
 			if p.disk == 0 {
@@ -91,15 +105,31 @@ func (c *Core) handleVoteRequest(m *Message) {
 		ok = ok && m.Term > c.term && !c.hasLiveLeader(m)
 		if ok {
 			reply.Term = m.Term
+			c.yieldTo(m)
 		}
 	case ok && (c.vote == m.From && c.voteDisk == m.Disk || c.vote == "" && c.leader == "" && !c.hasLiveLeader(m)):
 		c.role, c.vote, c.voteDisk = Follower, m.From, m.Disk // this node may have been a pre-candidate
-		c.electionDeadline = c.now + c.randomDuration(c.config.Election, 2*c.config.Election)
+		c.electionDeadline = c.now + c.electionDuration()
 	default:
 		ok = false
 	}
 	reply.Reject = !ok
 	c.send(reply)
+}
+
+// yieldTo leaves the next election to a node that gets the pre-vote of this one, if the last
+// election had no winner. Random timeouts alone split the votes again and again if a round trip
+// is nearly as long as they are. Of two equal pre-candidates, the lower name continues. A node
+// yields once in a term, because the other one may be unable to win.
+func (c *Core) yieldTo(m *Message) {
+	sameLog := m.Index == c.log.last() && m.LogTerm == c.log.lastTerm()
+	if c.votesWithoutLeader == 0 || c.yieldedTerm >= m.Term || c.role == PreCandidate && sameLog && c.config.ID < m.From {
+		return
+	}
+	if c.role == PreCandidate {
+		c.role = Follower
+	}
+	c.yieldedTerm, c.electionDeadline = m.Term, max(c.electionDeadline, c.now+c.config.Election)
 }
 
 // isUpToDate reports whether the log of a candidate is at least as up-to-date as that of

@@ -45,6 +45,7 @@ func (l *leaderState) nextTick() time.Duration {
 
 func (c *Core) becomeLeader() {
 	c.role, c.leader, c.noLeader = Leader, c.config.ID, noLeaderReport{}
+	c.votesWithoutLeader = 0
 	disksThatVoted := c.disksThatVoted()
 	c.leaderState = leaderState{termStart: c.log.last() + 1, heartbeatDue: c.now + c.config.Heartbeat, pendingReads: c.leaderState.pendingReads[:0]}
 	for _, p := range c.peers {
@@ -138,7 +139,9 @@ func (c *Core) broadcastHeartbeat() {
 	l.roundSentAt[l.round%maxRounds] = c.now
 	l.heartbeatDue = c.now + c.config.Heartbeat
 	for _, p := range c.peers {
-		p.heartbeatRound, p.heartbeatNextIndex = l.round, p.nextIndex
+		if p.heartbeatRound == 0 || p.matchIndex+1 >= p.heartbeatNextIndex {
+			p.heartbeatRound, p.heartbeatNextIndex = l.round, p.nextIndex
+		}
 		c.sendHeartbeat(p)
 	}
 	c.releaseReads() // a leader without followers needs no replies

@@ -24,7 +24,8 @@ const (
 	MsgHeartbeatReply MessageKind = 4
 	// MsgPreVote asks whether the receiver would vote for the sender in Term (section
 	// 9.6). The log of the sender ends at Index with the term LogTerm. If the log is
-	// empty, Hint is a hash of the voters with which the sender was started.
+	// empty, Hint is a hash of the voters with which the sender was started. If the log has
+	// no registry, Hint is 0xad09.
 	MsgPreVote MessageKind = 5
 	// MsgPreVoteReply has the Term of the request or, if Reject is set, the term of its
 	// sender. Commit is the commit index of its sender, also in a MsgVoteReply.
@@ -38,7 +39,8 @@ const (
 	// once (section 3.10).
 	MsgTimeoutNow MessageKind = 9
 	// MsgSnapshot offers the snapshot of the leader, which ends at Index with the term
-	// LogTerm (chapter 5).
+	// LogTerm (chapter 5). Hint is the first entry that the receiver has not acknowledged,
+	// or 0 if the sender does not say.
 	MsgSnapshot MessageKind = 10
 	// MsgOtherGroup tells a leader or a pre-candidate that the sender belongs to another group.
 	MsgOtherGroup MessageKind = 11

@@ -71,7 +71,7 @@ var plantedBugs = []plantedBug{
 		{"persist.go", "{ return min(c.commitIndex, c.disk.lastDurable) }\n", "{ return c.commitIndex }\n"},
 	}},
 	{"lost probe", "a leader waits forever for the reply to a lost probe", 100, []sourceEdit{
-		{"replication.go", "func (c *Core) handleHeartbeatReply(p *peer, m *Message) {\n	p.probeSent = false\n", "func (c *Core) handleHeartbeatReply(p *peer, m *Message) {\n"},
+		{"replication.go", "m.Round > p.probeRound", "false"},
 	}},
 
 	// Reads.

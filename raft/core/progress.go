@@ -55,8 +55,9 @@ type peer struct {
 	replyRequestedSince time.Duration // every heartbeat since this time has asked for a reply; valid unless replyOptional
 
 	// Rounds are numbers of heartbeats: see leaderState.round.
-	heartbeatRound      uint64 // the last heartbeat
+	heartbeatRound      uint64 // the oldest heartbeat that no reply has covered; 0 if there is none
 	heartbeatNextIndex  uint64 // nextIndex at that time
+	probeRound          uint64 // the latest round when the probe was sent
 	confirmedRound      uint64 // the highest round in any reply
 	matchReplyRound     uint64 // the highest round in a reply that confirmed matchIndex
 	ignoreRejectsBefore uint64 // ignore rejected appends of earlier rounds; see handleReject
@@ -71,6 +72,7 @@ func (p *peer) startProbing(round uint64) {
 	}
 	p.state, p.probeSent = Probing, false
 	p.nextIndex = p.matchIndex + 1
+	p.heartbeatRound = 0 // earlier heartbeats say nothing about the entries that are sent again
 	p.inflight.clear()
 }
 

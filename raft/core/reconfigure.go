@@ -161,7 +161,7 @@ func (c *Core) finishMembershipChange() {
 		}
 	}
 	if out {
-		if p := c.mostUpToDateVoter(); p != nil && p.matchIndex == c.log.last() {
+		if p := c.mostUpToDateVoter(); p != nil && p.nextIndex > c.log.last() { // the whole log arrives first
 			c.send(Message{Kind: MsgTimeoutNow, To: p.name, Term: c.term})
 		}
 		c.becomeFollower(c.term, "")

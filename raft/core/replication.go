@@ -8,6 +8,10 @@ import (
 // The first half of this file runs on the leader, the second half on the followers
 // (section 3.5).
 
+// catchUpBytes limits a message with entries that are already committed. On a slow link, a
+// follower that catches up then still gets and answers a message in every election timeout.
+const catchUpBytes = 64 << 10
+
 // sendAppend sends entries to a follower until the follower has all of them or the limits
 // for unacknowledged messages are reached. With always, it sends an empty message if
 // there are no entries to send.
@@ -25,7 +29,11 @@ func (c *Core) sendAppend(p *peer, always bool) {
 			c.offerSnapshot(p)
 			return
 		}
-		entries := c.log.slice(p.nextIndex, last, c.config.MaxAppendBytes)
+		limit := c.config.MaxAppendBytes
+		if p.nextIndex <= c.commitIndex {
+			limit = min(limit, catchUpBytes)
+		}
+		entries := c.log.slice(p.nextIndex, last, limit)
 		always = false
 		c.send(Message{
 			Kind: MsgAppend, To: p.name, Term: c.term, Index: p.nextIndex - 1, LogTerm: term,
@@ -33,7 +41,7 @@ func (c *Core) sendAppend(p *peer, always bool) {
 		})
 		p.sentCommit = min(c.commitIndex, p.nextIndex-1+uint64(len(entries)))
 		if p.state == Probing {
-			p.probeSent = true
+			p.probeSent, p.probeRound = true, c.leaderState.round
 			return
 		}
 		if len(entries) == 0 {
@@ -88,17 +96,23 @@ func (c *Core) replaceDisk(p *peer, m *Message) bool {
 
 // handleHeartbeatReply finds out whether messages were lost. The reply says which entries
 // have arrived. If entries are missing that were sent before the heartbeat, the leader
-// sends them again.
+// sends them again. Many rounds may be on their way at the same time.
 func (c *Core) handleHeartbeatReply(p *peer, m *Message) {
-	p.probeSent = false
+	if m.Round > p.probeRound {
+		p.probeSent = false
+	}
 	if m.Hint > p.matchIndex && m.Hint <= c.log.last() {
 		c.recordMatch(p, m.Hint, m.Round) // the reply to an append was lost
 		if c.role != Leader {
 			return
 		}
 	}
+	covered := p.heartbeatRound != 0 && m.Round >= p.heartbeatRound
+	if covered {
+		p.heartbeatRound = 0
+	}
 	switch {
-	case p.state == Replicating && m.Round == p.heartbeatRound && m.Index+1 < p.heartbeatNextIndex:
+	case p.state == Replicating && covered && m.Index+1 < p.heartbeatNextIndex:
 		p.startProbing(c.leaderState.round)
 	case p.state == NeedsSnapshot:
 		c.offerSnapshot(p) // the first offer was lost, or the follower could not copy the snapshot

@@ -262,6 +262,7 @@ func TestSection3_4_ElectionTimeouts(t *testing.T) {
 		require.GreaterOrEqual(t, wait, s.config.Election)
 		require.Less(t, wait, 2*s.config.Election)
 		seen[wait] = true
+		s.receive(Message{Kind: MsgHeartbeat, From: "b", Term: s.term}) // b has won
 		s.now += 3 * s.config.Election
 	}
 	require.Greater(t, len(seen), 150, "of 200 draws")

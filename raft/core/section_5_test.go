@@ -207,7 +207,7 @@ func TestSection5_3_LeaderOffersItsSnapshot(t *testing.T) {
 	require.Equal(t, uint64(6), s.FirstIndex())
 	said := s.receive(Message{Kind: MsgAppendReply, From: "c", Term: s.term, Reject: true, Index: 5, Hint: 1, LogTerm: 1})
 	require.Len(t, said, 1)
-	require.Equal(t, Message{Kind: MsgSnapshot, From: "a", To: "c", Term: s.term, Index: 5, LogTerm: 2, Commit: said[0].Commit, Group: 1}, said[0])
+	require.Equal(t, Message{Kind: MsgSnapshot, From: "a", To: "c", Term: s.term, Index: 5, LogTerm: 2, Hint: 1, Commit: said[0].Commit, Group: 1}, said[0])
 	_, err := s.Propose(s.now, []Entry{{}})
 	require.NoError(t, err)
 	s.sent = nil

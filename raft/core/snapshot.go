@@ -10,7 +10,10 @@ func (c *Core) offerSnapshot(p *peer) {
 	}
 	p.state, p.probeSent = NeedsSnapshot, false
 	p.inflight.clear()
-	c.send(Message{Kind: MsgSnapshot, To: p.name, Term: c.term, Index: c.snapshot.Index, LogTerm: c.snapshot.Term, Commit: c.commitIndex, Round: c.leaderState.round})
+	c.send(Message{
+		Kind: MsgSnapshot, To: p.name, Term: c.term, Index: c.snapshot.Index, LogTerm: c.snapshot.Term,
+		Hint: p.matchIndex + 1, Commit: c.commitIndex, Round: c.leaderState.round,
+	})
 }
 
 // handleSnapshotOffer handles a MsgSnapshot on a follower.
@@ -19,6 +22,8 @@ func (c *Core) handleSnapshotOffer(m *Message) {
 	switch {
 	case m.Index <= c.commitIndex:
 		c.sendAppendReply() // this node has the entries already
+	case m.Hint != 0 && m.Hint <= c.installedIndex:
+		c.sendAppendReply() // the leader does not know yet of the last snapshot, and may have the log after it
 	case !c.installingSnapshot:
 		c.OfferedSnapshot = SnapshotInfo{Index: m.Index, Term: m.LogTerm}
 	}
@@ -27,10 +32,10 @@ func (c *Core) handleSnapshotOffer(m *Message) {
 // BeginInstall reports whether this node still needs a snapshot that the driver has
 // copied from a leader. If so, the driver saves the snapshot and restores the state
 // machine from it. Then it calls SnapshotInstalled, or SnapshotFailed. Until then the
-// node accepts no entries.
+// node accepts no entries. It never needs the snapshot of another group.
 func (c *Core) BeginInstall(now time.Duration, info SnapshotInfo) bool {
 	c.now = now
-	if c.failed || c.role == Leader || info.Index <= c.commitIndex {
+	if c.failed || c.isOtherHistory(info.Registry.Group) || c.role == Leader || info.Index <= c.commitIndex {
 		c.OfferedSnapshot = SnapshotInfo{}
 		return false
 	}
@@ -62,6 +67,7 @@ func (c *Core) SnapshotInstalled(now time.Duration, info SnapshotInfo) {
 		c.resetMembership(info)
 	}
 	c.commitIndex = info.Index
+	c.installedIndex = info.Index
 	c.leaderMatchIndex = max(c.leaderMatchIndex, info.Index)
 	c.updatePeers()
 	c.sendAppendReply()

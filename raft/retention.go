@@ -1,0 +1,97 @@
+package raft
+
+import (
+	"log/slog"
+	"slices"
+	"time"
+
+	"github.com/parley-go/parley/raft/core"
+)
+
+// keptSnapshots times Config.SnapshotBytes is the size of the log that a node keeps for a
+// follower, unless the snapshot or DefaultSnapshotBytes is larger.
+const keptSnapshots = 4
+
+// retention removes the entries before a snapshot from the log. It keeps those that a follower
+// needs after the snapshot that it has requested, for as long as the follower copies, restores
+// and catches up. Otherwise a slow follower would need one snapshot after the other. Node.mu
+// guards all fields.
+type retention struct {
+	node   *Node
+	target uint64 // without holds, the entries up to here are removed
+	holds  []logHold
+}
+
+// A logHold keeps the entries after an index for a follower.
+type logHold struct {
+	follower string
+	index    uint64
+	lastSeen time.Duration
+}
+
+// hold records that a follower is copying the snapshot at an index.
+func (r *retention) hold(now time.Duration, follower string, index uint64) {
+	r.holds = slices.DeleteFunc(r.holds, func(h logHold) bool { return h.follower == follower })
+	if len(r.holds) < MaxMembers && index+1 >= r.node.core.FirstIndex() {
+		r.holds = append(r.holds, logHold{follower, index, now})
+	}
+}
+
+// isHeld reports whether a follower has not finished with the snapshot at an index.
+func (r *retention) isHeld(index uint64) bool {
+	return slices.ContainsFunc(r.holds, func(h logHold) bool { return h.index == index })
+}
+
+// tick moves each hold along with its follower, and ends it when the follower has caught up or
+// is silent.
+func (r *retention) tick(now time.Duration) {
+	if len(r.holds) == 0 {
+		return
+	}
+	n := r.node
+	peers, before := n.core.Peers(), len(r.holds)
+	kept := r.holds[:0]
+	for _, h := range r.holds {
+		caughtUp := false
+		if i := slices.IndexFunc(peers, func(p core.PeerStatus) bool { return p.ID == h.follower }); i >= 0 {
+			p := peers[i]
+			h.index, h.lastSeen = max(h.index, p.Match), max(h.lastSeen, p.LastReply)
+			caughtUp = p.State == core.Replicating && p.Match >= r.target && p.Next > n.core.LastIndex()
+		}
+		if !caughtUp && now-h.lastSeen <= openSnapshotTimeout*n.config.Election {
+			kept = append(kept, h)
+		}
+	}
+	if r.holds = kept; len(kept) < before {
+		r.compact()
+	}
+}
+
+// snapshotTaken removes the entries before a new snapshot, except for the last KeepEntries. It
+// ends the holds that need too much memory.
+func (r *retention) snapshotTaken(now time.Duration, index uint64) {
+	n := r.node
+	r.target = index - min(index, uint64(n.config.KeepEntries))
+	r.tick(now)
+	limit := max(keptSnapshots*n.config.SnapshotBytes, DefaultSnapshotBytes, n.applier.snapshotSize.Load())
+	r.holds = slices.DeleteFunc(r.holds, func(h logHold) bool {
+		tooLarge := int64(n.sizeOfEntries(h.index, r.target)) > limit
+		if tooLarge {
+			n.log(slog.LevelWarn, "a follower is too slow for the log and needs another snapshot; increase Config.SnapshotBytes",
+				slog.String("follower", h.follower), slog.Int64("limit", limit))
+		}
+		return tooLarge
+	})
+	r.compact()
+}
+
+func (r *retention) compact() {
+	n, to := r.node, r.target
+	for _, h := range r.holds {
+		to = min(to, h.index)
+	}
+	if to >= n.core.FirstIndex() {
+		n.core.Compact(to)
+		n.saver.compactTo = n.core.FirstIndex() - 1 // the core keeps entries that are not saved yet
+	}
+}
