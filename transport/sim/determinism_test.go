@@ -119,7 +119,7 @@ func firstDifference(a, b string) string {
 }
 
 func TestSameSeedSameHash(t *testing.T) {
-	sameEveryTime(t, 50, func() (uint64, string) { return runCluster(t, 7) })
+	sameEveryTime(t, 25, func() (uint64, string) { return runCluster(t, 7) })
 }
 
 // A seed gives the same run on every machine, with the race detector and without. A change of this

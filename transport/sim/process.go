@@ -22,8 +22,8 @@ import (
 var process struct {
 	turn        sync.Mutex // held while a World runs
 	world       atomic.Pointer[World]
-	firstLookup sync.Once   // looks up a name before the first World runs
-	poolsEmpty  atomic.Bool // no client has connected since all pools were emptied
+	firstLookup sync.Once    // looks up a name before the first World runs
+	searches    atomic.Int32 // running calls of Seeds
 }
 
 var _ = replaceRandomAndResolver()
@@ -67,10 +67,21 @@ func prepareProcess() {
 	// The net package makes such channels when it looks up the first name. This name is
 	// invalid, so that it asks no name server.
 	process.firstLookup.Do(func() { _, _ = net.DefaultResolver.LookupHost(context.Background(), "invalid name") })
-	// Clients such as go-redis keep timers in a sync.Pool. Two garbage collections empty
-	// all pools.
-	if !process.poolsEmpty.Swap(true) {
-		runtime.GC()
-		runtime.GC()
+	emptyPools()
+}
+
+// emptyPools empties every sync.Pool, which takes two garbage collections. Libraries such as
+// go-redis keep timers there, and a timer works only in the bubble that made it.
+func emptyPools() {
+	runtime.GC()
+	runtime.GC()
+}
+
+// restoreProcess removes what a World has left in the process. Seeds empties the pools once for
+// all its runs.
+func restoreProcess() {
+	process.world.Store(nil)
+	if process.searches.Load() == 0 {
+		emptyPools()
 	}
 }

@@ -31,7 +31,7 @@ func Run(t *testing.T, config Config, f func(w *World)) {
 	process.turn.Lock()
 	defer process.turn.Unlock()
 	prepareProcess()
-	defer process.world.Store(nil)
+	defer restoreProcess()
 	watchdog := startWatchdog()
 	defer watchdog.stop()
 

@@ -31,6 +31,9 @@ func Seeds(t *testing.T, n int, f func(t *testing.T, seed uint64)) {
 	if count == 0 {
 		t.Fatalf("sim: Seeds was called with n = %d: must be at least 1", n)
 	}
+	process.searches.Add(1)
+	defer emptyPools()
+	defer process.searches.Add(-1)
 	for i := range count {
 		seed := first + i
 		name := fmt.Sprintf("seed=%d", seed)

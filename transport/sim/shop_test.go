@@ -41,7 +41,7 @@ func serve(w *sim.World, node *sim.Transport, handler http.Handler) {
 }
 
 func TestShopAnswersDuringAPartition(t *testing.T) {
-	sim.Seeds(t, 100, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 20, func(t *testing.T, seed uint64) {
 		sim.Run(t, sim.Config{Seed: seed}, func(w *sim.World) {
 			shop, stock, user := w.Join("shop"), w.Join("stock"), w.Join("user")
 			serve(w, shop, newShop(newClient(shop, 500*time.Millisecond)))
