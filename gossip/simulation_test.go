@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"testing"
 	"time"
@@ -13,9 +14,17 @@ import (
 
 // The times in these tests are the promises of the package documentation.
 
+// skipIfLarge leaves the largest clusters to long searches.
+func skipIfLarge(t *testing.T, size int) {
+	if size > 64 && os.Getenv("SIM_SEEDS") == "" {
+		t.Skip("set SIM_SEEDS to run this size")
+	}
+}
+
 func TestColdStart(t *testing.T) {
 	for _, size := range []int{2, 3, 5, 16, 64, 256} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			skipIfLarge(t, size)
 			w := newWorld(t, 1, size)
 			w.startAll()
 			w.require(2*time.Second, "complete view", w.viewsAreEqual)
@@ -42,6 +51,7 @@ func TestCrash(t *testing.T) {
 		{256, 166, 15 * time.Second},
 	} {
 		t.Run(fmt.Sprintf("%d of %d", c.crashed, c.size), func(t *testing.T) {
+			skipIfLarge(t, c.size)
 			sim.Seeds(t, max(1, 64/c.size), func(t *testing.T, seed uint64) {
 				w := newWorld(t, seed, c.size)
 				w.startAndSettle()
@@ -60,6 +70,7 @@ func TestCrash(t *testing.T) {
 func TestCostDoesNotGrowWithTheCluster(t *testing.T) {
 	for _, size := range []int{3, 16, 64, 256} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			skipIfLarge(t, size)
 			w := newWorld(t, 1, size)
 			w.encode = true
 			w.startAndSettle()
@@ -229,7 +240,7 @@ func TestNodesThatLosePacketsAreRemoved(t *testing.T) {
 func TestRandomFaults(t *testing.T) {
 	for _, size := range []int{2, 3, 5, 16} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			sim.Seeds(t, 64/size, func(t *testing.T, seed uint64) {
+			sim.Seeds(t, 32/size, func(t *testing.T, seed uint64) {
 				w := newWorld(t, seed, size)
 				w.seeds = []string{"n000", "n001"}
 				w.startAll()

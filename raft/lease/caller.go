@@ -15,7 +15,7 @@ import (
 
 // A caller sends commands and queries to the group, again and again until it gets an answer.
 // So both must be safe to repeat. The raft.Client looks for another leader if the one that it
-// knows does not answer within four election timeouts, so 0.4 of the TTL.
+// knows is replaced, or does not answer within four election timeouts, so 0.4 of the TTL.
 type caller struct {
 	group *raft.Client
 	node  string // the name of this node

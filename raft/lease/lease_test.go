@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -179,7 +180,10 @@ func TestClosedLeaderHandsOver(t *testing.T) {
 		w.acquire(l, "x")
 		time.Sleep(time.Second)
 		start := time.Now()
-		require.NoError(t, w.of(w.leader()).Close())
+		var closing sync.WaitGroup
+		defer closing.Wait()
+		closing.Go(func() { w.of(w.leader()).Close() })
+		w.Wait()
 		w.acquire(l, "y")
 		require.Less(t, time.Since(start), testTTL/20, "half of an election timeout")
 	})

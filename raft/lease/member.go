@@ -76,8 +76,7 @@ func (m *member) close() {
 	ctx, cancel := context.WithTimeout(context.Background(), min(m.ttl/5, maxHandover))
 	defer cancel()
 	m.cancel()
-	_ = m.node.TransferLeadership(ctx, "") // if it fails, the others elect a leader
-	_ = m.node.Close()                     // always nil
+	_ = m.node.Shutdown(ctx) // if the time is over, the others elect a leader
 	<-m.ended
 }
 
