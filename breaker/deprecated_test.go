@@ -23,7 +23,7 @@ func TestDeprecatedNames(t *testing.T) {
 		time.Sleep(time.Hour - 1)
 		require.Zero(t, rejection.RetryAfter())
 		require.ErrorIs(t, do(t, b, 1, succeed), breaker.ErrOpen)
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.NoError(t, do(t, b, 1, succeed))
 		require.EqualValues(t, 1, b.Stats().Successes)
 		require.EqualValues(t, "no verdict in time", breaker.CauseProbeTime)

@@ -53,7 +53,11 @@ func (s *snapshot) leastLoaded(random uint64, tried *Tried) *backend {
 	best, lowest := s.aliases[start].backend, math.Inf(1)
 	for _, part := range [2]aliasTable{s.aliases[start:], s.aliases[:start]} {
 		for i := range part {
-			if load := part[i].load() + part[i].backend.extraLoad(); load < lowest && !tried.contains(part[i].backend) {
+			load := part[i].load()
+			if load >= lowest {
+				continue
+			}
+			if load += part[i].backend.extraLoad(); load < lowest && !tried.contains(part[i].backend) {
 				best, lowest = part[i].backend, load
 			}
 		}

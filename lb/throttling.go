@@ -28,14 +28,7 @@ func (t *throttling) record(b *Balancer, o outcome) {
 
 // extraLoad returns what to add to the load of a backend that is avoided.
 func (be *backend) extraLoad() float64 {
-	if be.throttling.avoidUntil.Load() == 0 { // a cheap check that the compiler inlines
-		return 0
-	}
-	return be.extraLoadNow()
-}
-
-func (be *backend) extraLoadNow() float64 {
-	if be.balancer.now() < be.throttling.avoidUntil.Load() {
+	if until := be.throttling.avoidUntil.Load(); until != 0 && be.balancer.now() < until {
 		return avoidedLoad
 	}
 	return 0
