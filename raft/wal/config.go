@@ -32,7 +32,8 @@ type Config struct {
 	SegmentSize int64
 	// DisableSnapshotCheck makes Open check only the beginning and the end of the newest
 	// snapshot. Set it if the state machine is on disk, so that a restart does not read the whole
-	// state. Other damage is then found when the snapshot is read, or by Verify.
+	// state. Other damage is then found when the snapshot is read, or by Verify. The Log also
+	// keeps no entries with which the older snapshot could replace a damaged one.
 	DisableSnapshotCheck bool
 }
 

@@ -81,14 +81,18 @@ func (l *Log) beginSegment(room int64) error {
 
 // Compact removes the segments that have only entries up to index. The Log has up to two
 // snapshots. Compact keeps the entries after the older one, because that snapshot is useless
-// without them.
+// without them, unless Config.DisableSnapshotCheck is set.
 func (l *Log) Compact(index uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.err != nil {
 		return l.err
 	}
-	index = min(index, l.snapshots.oldest())
+	if l.config.DisableSnapshotCheck {
+		index = min(index, l.snapshots.newest())
+	} else {
+		index = min(index, l.snapshots.oldest())
+	}
 	n := 0
 	var err error
 	for n < len(l.segments)-1 && l.segments[n].last <= index && err == nil {
