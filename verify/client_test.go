@@ -23,7 +23,8 @@ const replyTimeout = 2 * time.Second
 // concurrent use.
 type connection struct {
 	net.Conn
-	reader *bufio.Reader
+	reader  *bufio.Reader
+	timeout time.Duration // for a reply
 }
 
 // A replyError is an error reply of a server.
@@ -41,7 +42,7 @@ func dial(address string) (*connection, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &connection{conn, bufio.NewReader(conn)}, nil
+	return &connection{conn, bufio.NewReader(conn), replyTimeout}, nil
 }
 
 func mustDial(t *testing.T, address string) *connection {
@@ -59,7 +60,7 @@ func (c *connection) do(args ...string) (string, error) {
 	for _, arg := range args {
 		request = fmt.Appendf(request, "$%d\r\n%s\r\n", len(arg), arg)
 	}
-	if err := c.SetDeadline(time.Now().Add(replyTimeout)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(c.timeout)); err != nil {
 		return "", err
 	}
 	if _, err := c.Write(request); err != nil {

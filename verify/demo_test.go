@@ -19,7 +19,12 @@ func TestDemo(t *testing.T) {
 	for _, mode := range []string{"ap", "cp"} {
 		t.Run(mode, func(t *testing.T) {
 			dir := t.TempDir()
-			demo := startDemo(t, dir, mode)
+			var flags []string
+			if mode == "cp" {
+				flags = []string{"-history", filepath.Join(t.TempDir(), "history")}
+				defer requireHistory(t, flags[1])
+			}
+			demo := startDemo(t, dir, mode, flags...)
 			output := demo.readAll()
 			require.NoError(t, demo.cmd.Wait(), "%s", output)
 			require.Contains(t, output, "VERDICT: nothing that was acknowledged is lost.")
@@ -27,6 +32,14 @@ func TestDemo(t *testing.T) {
 			requireServersEnded(t, output)
 			requireEmptyDir(t, dir)
 		})
+	}
+}
+
+func requireHistory(t *testing.T, path string) {
+	history, err := os.ReadFile(path)
+	require.NoError(t, err)
+	for _, incr := range []string{"true", "false"} {
+		require.Regexp(t, `(?m)^{"client":\d,"key":"counter","incr":`+incr+`,"answered":true,"number":\d+,"begun":\d+,"ended":\d+}$`, string(history))
 	}
 }
 
@@ -67,9 +80,9 @@ type runningDemo struct {
 }
 
 // startDemo runs kv demo. The demo creates its temporary files in dir.
-func startDemo(t *testing.T, dir, mode string) *runningDemo {
+func startDemo(t *testing.T, dir, mode string, flags ...string) *runningDemo {
 	t.Helper()
-	cmd := exec.Command(kvBinary, "demo", "-mode", mode)
+	cmd := exec.Command(kvBinary, append([]string{"demo", "-mode", mode}, flags...)...)
 	cmd.Env = append(os.Environ(), "TMPDIR="+dir)
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)

@@ -15,6 +15,9 @@
 //   - simulation_test.go runs nodes of package raft in a simulated network. To run more
 //     seeds: SIM_SEEDS=1000 go test -run Simulated
 //   - operations_test.go follows docs/raft-operations.md.
+//   - quorum_operations_test.go follows docs/quorum-operations.md.
+//   - restart_test.go restarts servers under load, and allows no command to fail.
+//   - durable/ kills Raft nodes whose state machine is a bbolt database.
 //   - pubsub/ kills a process with a durable log while callers append and a group consumes.
 //   - clients/ runs the clients of gRPC, PostgreSQL and Redis in simulated networks.
 //   - ml/ opens the page of examples/ml in Chromium, and kills its processes.

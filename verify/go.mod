@@ -15,7 +15,7 @@ require (
 	google.golang.org/grpc v1.86.0
 )
 
-require go.etcd.io/bbolt v1.5.0 // indirect
+require go.etcd.io/bbolt v1.5.0
 
 require (
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect

@@ -125,12 +125,17 @@ func init() {
 			return must(s.Take(7))
 		}
 		return s.Add(300)
-	}, func(s *crdt.BoundedCounter) string { return fmt.Sprint([]uint64{s.Value(), s.Rights("a"), s.Rights("b")}) })
+	}, func(s *crdt.BoundedCounter) string {
+		return fmt.Sprint([]uint64{s.Value(), s.Rights("a"), s.Rights("b")})
+	})
 	both("LWWRegister", crdt.NewLWWRegister[float64],
 		func(s *crdt.LWWRegister[float64], i int) *crdt.LWWRegister[float64] {
 			return s.Set(stamp(i), float64(i)/3)
 		},
-		func(s *crdt.LWWRegister[float64]) string { v, ok := s.Get(); return fmt.Sprintln(v, ok, uint64(s.Stamp())) })
+		func(s *crdt.LWWRegister[float64]) string {
+			v, ok := s.Get()
+			return fmt.Sprintln(v, ok, uint64(s.Stamp()))
+		})
 	both("MVRegister", crdt.NewMVRegister[int],
 		func(s *crdt.MVRegister[int], i int) *crdt.MVRegister[int] { return s.Set(-i) },
 		func(s *crdt.MVRegister[int]) string { return fmt.Sprint(slices.Sorted(s.All())) })
