@@ -8,14 +8,19 @@
 // A request that is repeated then runs the handler once, whichever server receives it.
 //
 // The package works with Redis 5 and later and with Valkey, also with Sentinel and Cluster.
+// An ACL must allow EVAL, EVALSHA, GET, SET and DEL.
 //
 // # Pitfalls
 //
 // If the Redis server loses a key, a repeated request runs the handler again. This happens
 // after a restart without persistence, with a maxmemory policy that evicts keys, and after a
 // failover to a replica that had not received the latest writes. Use appendonly yes and
-// maxmemory-policy noeviction.
+// maxmemory-policy noeviction. A full server then refuses new keys with status 503, and
+// exceeds maxmemory only by the responses of the handlers that are running.
 //
 // While the Redis server does not answer, requests with a key get status 503. The server
 // cannot know whether they were processed before.
+//
+// With Redis Cluster, set ClusterOptions.ClusterStateReloadInterval to a few seconds. By
+// default, go-redis can take a minute to find the new primary after a failover.
 package redis

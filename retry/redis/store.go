@@ -60,12 +60,14 @@ func (s *Store) Claim(ctx context.Context, key string, claim []byte, lease time.
 	return nil, err
 }
 
+// replaceScript deletes the key first, because a full Redis server lets a script go on once
+// it has written something. So the response of a handler that has run is always saved.
 const replaceScript = `
 if redis.call('GET', KEYS[1]) ~= ARGV[1] then
 	return 0
-elseif ARGV[2] == '' then
-	redis.call('DEL', KEYS[1])
-else
+end
+redis.call('DEL', KEYS[1])
+if ARGV[2] ~= '' then
 	redis.call('SET', KEYS[1], ARGV[2], 'PX', ARGV[3])
 end
 return 1`
