@@ -3,8 +3,6 @@ package retry
 import (
 	"bytes"
 	"context"
-	"encoding/json"
-	"errors"
 	"math"
 	"sync"
 	"time"
@@ -12,44 +10,18 @@ import (
 	"github.com/parley-go/parley/internal/rng"
 )
 
-// A record is what a Store has for a key: a claim while the handler runs, and then the
-// response.
-type record struct {
-	Request []byte // the hash of the request
-	Claim   string `json:",omitempty"` // a random text; "" if this is a response
-	response
-}
-
-var errMalformedRecord = errors.New("retry: the store returned a malformed record")
-
-// encode returns the record as a line of JSON, followed by the body of the response.
-func (r *record) encode() []byte {
-	header, _ := json.Marshal(r) // cannot fail for these types
-	return append(append(header, '\n'), r.body...)
-}
-
-func decodeRecord(data []byte) (*record, error) {
-	header, body, ok := bytes.Cut(data, []byte("\n"))
-	r := &record{}
-	if !ok || json.Unmarshal(header, r) != nil {
-		return nil, errMalformedRecord
-	}
-	r.body = body
-	return r, nil
-}
-
 // A claim is the right of one request to run the handler for a key. Each call to the store
 // takes at most a third of the lease. So a claim that is renewed in time does not expire.
 type claim struct {
 	store   Store
 	lease   time.Duration
 	key     string
-	request []byte // the hash of the request
+	request fingerprint
 	value   []byte // in the store while the request has the claim
 }
 
-func newClaim(store Store, lease time.Duration, key string, request []byte) *claim {
-	value := (&record{Request: request, Claim: rng.Text()}).encode()
+func newClaim(store Store, lease time.Duration, key string, request fingerprint) *claim {
+	value := (&record{fingerprint: request, Claim: rng.Text()}).encode()
 	return &claim{store, lease, key, request, value}
 }
 
@@ -101,7 +73,7 @@ func (c *claim) startRenewing(ctx context.Context) (stop func()) {
 func (c *claim) finish(ctx context.Context, r *response, ttl time.Duration) error {
 	var value []byte
 	if r != nil {
-		value = (&record{Request: c.request, response: *r}).encode()
+		value = (&record{fingerprint: c.request, response: *r}).encode()
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.lease)
 	defer cancel()

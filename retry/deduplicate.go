@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -71,11 +69,17 @@ type DeduplicateConfig struct {
 	RejectConcurrent bool
 	// Scope returns the name of the client that has sent a request. The same key from
 	// two clients counts as two keys, so that no client gets the response of another.
-	// Set Scope if clients do not use the Authorization header, but for example a cookie, or if
-	// their credentials can change between two attempts. The host of the request does not
-	// count, because a retry may reach the service under another one. If the handler
-	// serves several sites with separate data, add r.Host to the result. Scope must be
-	// safe for concurrent use. Default: the Authorization header.
+	// Return the ID of the authenticated user, which stays the same when credentials are
+	// renewed. The host of the request does not count, because a retry may reach the service
+	// under another one. If the handler serves several sites with separate data, add r.Host
+	// to the result. Scope must be safe for concurrent use.
+	//
+	// By default, the Authorization header names the client. Requests without it share their
+	// keys, and a repeated one gets status 422 unless it has the same credentials as the
+	// first: the TLS certificate, and all header fields whose names contain account, auth,
+	// cert, client-id, cookie, email, jwt, key, secret, session, tenant, token or user, other
+	// than User-Agent. Set Scope if anything else identifies your users, if they share an
+	// Authorization header, or if their credentials can change between two attempts.
 	Scope func(r *http.Request) string
 	// Keep reports whether a response with this status is kept. If not, a repeated
 	// request runs the handler again. It must be safe for concurrent use. Default:
@@ -113,9 +117,6 @@ func (c DeduplicateConfig) withDefaults() (DeduplicateConfig, error) {
 	if c.Store == nil {
 		c.Store, c.Lease = newMemoryStore(c.MaxEntries, c.MaxBytes), memoryLease
 	}
-	if c.Scope == nil {
-		c.Scope = func(r *http.Request) string { return r.Header.Get("Authorization") }
-	}
 	if c.Keep == nil {
 		c.Keep = func(status int) bool { return !retryableStatus(status) }
 	}
@@ -136,7 +137,7 @@ func (c DeduplicateConfig) withDefaults() (DeduplicateConfig, error) {
 //     deadline, or if the first request is still running and RejectConcurrent is set
 //   - 413 if the request is too long
 //   - 422 if the key was used for a request with another method, URL, Content-Type or
-//     body
+//     body, or with other credentials (see DeduplicateConfig.Scope)
 //   - 503 with Retry-After if a limit on memory or on waiting requests is reached, or if
 //     the Store does not answer
 //
@@ -155,6 +156,11 @@ func (c DeduplicateConfig) withDefaults() (DeduplicateConfig, error) {
 // For a request with a key, the context of the handler does not end when the client
 // disconnects, so that the response is complete when the client asks again. It still ends at
 // its deadline, and after a disconnect if the response is too long to keep.
+//
+// A client may use the same key to follow a redirect with status 307 or 308, or to send
+// new credentials after status 401. A multipart
+// form, or a form that an outer handler has parsed, is compared by its fields. An outer
+// handler that reads any other body must put it back, or the body is not compared.
 //
 // Trailers and hijacked connections are not sent again. Header fields that outer
 // handlers have set are not part of the kept response.
@@ -204,25 +210,26 @@ func (d *Deduplicator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		d.rejectUnreadable(w, err)
 		return
 	}
-	id := hex.EncodeToString(hash([]byte(d.config.Scope(r)), []byte(key)))
-	d.serveOnce(w, r, id, request, reserved)
+	key, request.Client = d.storeKey(r, key)
+	d.serveOnce(w, r, key, request, reserved)
 }
 
 // readRequest reads the body of a request. It returns a request whose body can be read
-// again, and a hash that is equal for equal requests.
-func (d *Deduplicator) readRequest(w http.ResponseWriter, r *http.Request, reserved *reservation) (*http.Request, []byte, error) {
+// again, and its fingerprint.
+func (d *Deduplicator) readRequest(w http.ResponseWriter, r *http.Request, reserved *reservation) (*http.Request, fingerprint, error) {
 	var body []byte
 	if r.Body != nil && r.Body != http.NoBody {
 		var err error
 		limited := http.MaxBytesReader(w, r.Body, d.config.MaxRequest)
 		if body, err = io.ReadAll(reservingReader{limited, reserved}); err != nil {
-			return r, nil, err
+			return r, fingerprint{}, err
 		}
 		withBody := *r
 		withBody.Body = io.NopCloser(bytes.NewReader(body))
 		r = &withBody
 	}
-	return r, hash([]byte(r.Method), []byte(r.URL.RequestURI()), []byte(r.Header.Get("Content-Type")), body), nil
+	request, err := newFingerprint(r, body)
+	return r, request, err
 }
 
 // rejectUnreadable answers a request whose body could not be read.
@@ -245,22 +252,30 @@ func (d *Deduplicator) rejectBusy(w http.ResponseWriter, reason string) {
 	http.Error(w, reason, http.StatusServiceUnavailable)
 }
 
-// hash returns a hash of all parts. It includes their lengths, so that the same bytes
-// split in another way have another hash.
-func hash(parts ...[]byte) []byte {
-	h := sha256.New()
-	for _, part := range parts {
-		_, _ = h.Write(binary.BigEndian.AppendUint64(nil, uint64(len(part))))
-		_, _ = h.Write(part)
+// storeKey returns the key in the store for an idempotency key. If that does not identify
+// the client, it also returns fingerprint.Client.
+func (d *Deduplicator) storeKey(r *http.Request, key string) (id string, client []byte) {
+	scope := r.Header.Get("Authorization")
+	if d.config.Scope != nil {
+		scope = d.config.Scope(r)
+	} else if scope == "" {
+		client = hashCredentials(r, key)
 	}
-	return h.Sum(nil)
+	return hex.EncodeToString(hash([]byte(scope), []byte(key))), client
 }
+
+// maxFollowUps is how often a request with one key can be changed at the handler's demand.
+const maxFollowUps = 10
+
+// followUpKey returns the key in the store for a request that a response has asked for. That
+// response keeps its own key, because a retry begins with the first request again.
+func followUpKey(key string) string { return hex.EncodeToString(hash([]byte(key))) }
 
 // serveOnce runs the handler for the first request with a key, and sends the kept
 // response to others.
-func (d *Deduplicator) serveOnce(w http.ResponseWriter, r *http.Request, key string, request []byte, reserved *reservation) {
+func (d *Deduplicator) serveOnce(w http.ResponseWriter, r *http.Request, key string, request fingerprint, reserved *reservation) {
 	c := newClaim(d.store, d.config.Lease, key, request)
-	for {
+	for followUps := 0; ; {
 		current, err := c.acquire(r.Context())
 		if err == nil && current == nil {
 			d.runHandler(w, r, c, reserved)
@@ -274,7 +289,14 @@ func (d *Deduplicator) serveOnce(w http.ResponseWriter, r *http.Request, key str
 		case err != nil:
 			d.rejectStoreError(w, err)
 			return
-		case !bytes.Equal(first.Request, request):
+		case first.asksFor(request) && followUps < maxFollowUps:
+			followUps++
+			c.key = followUpKey(c.key)
+		case !first.belongsTo(request):
+			d.mismatched.Add(1)
+			http.Error(w, "the "+KeyHeader+" was used with other cookies or credentials", http.StatusUnprocessableEntity)
+			return
+		case !first.sameRequest(request):
 			d.mismatched.Add(1)
 			http.Error(w, "the "+KeyHeader+" was used for another request", http.StatusUnprocessableEntity)
 			return
@@ -287,7 +309,7 @@ func (d *Deduplicator) serveOnce(w http.ResponseWriter, r *http.Request, key str
 			w.Header().Set("Retry-After", "1")
 			http.Error(w, stillRunning, http.StatusConflict)
 			return
-		case !d.waitForFirst(w, r, key, current):
+		case !d.waitForFirst(w, r, c.key, current):
 			return
 		}
 	}
@@ -300,7 +322,11 @@ func (d *Deduplicator) rejectStoreError(w http.ResponseWriter, err error) {
 		return
 	}
 	d.storeErrors.Add(1)
-	d.rejectBusy(w, "cannot check whether the request was processed before")
+	reason := "cannot check whether the request was processed before"
+	if errors.Is(err, errNewerRecord) || errors.Is(err, errMalformedRecord) { // other errors may contain addresses
+		reason += ": " + err.Error()
+	}
+	d.rejectBusy(w, reason)
 }
 
 const stillRunning = "the first request with this " + KeyHeader + " is still running"
@@ -347,7 +373,7 @@ func (d *Deduplicator) runHandler(w http.ResponseWriter, r *http.Request, c *cla
 	}
 	defer c.startRenewing(ctx)()
 	d.next.ServeHTTP(rec, r.WithContext(ctx))
-	kept = d.responseToKeep(rec)
+	kept = d.responseToKeep(rec, r)
 }
 
 // withoutDisconnect returns a context that has the values and the deadline of ctx, but does
@@ -362,7 +388,7 @@ func withoutDisconnect(ctx context.Context) (context.Context, context.CancelFunc
 
 // responseToKeep returns the recorded response, or nil if the next request must run the
 // handler again.
-func (d *Deduplicator) responseToKeep(rec *recorder) *response {
+func (d *Deduplicator) responseToKeep(rec *recorder, r *http.Request) *response {
 	if rec.hijacked {
 		return &response{Incomplete: true}
 	}
@@ -373,6 +399,11 @@ func (d *Deduplicator) responseToKeep(rec *recorder) *response {
 	rec.recordHeader(http.StatusOK)
 	if !d.config.Keep(rec.recorded.Status) {
 		return nil
+	}
+	if location := rec.Header().Get("Location"); location != "" && rec.recorded.isRedirect() {
+		if target, err := r.URL.Parse(location); err == nil && target.RequestURI() == r.URL.RequestURI() {
+			return nil // only the scheme or host differs, so the next request would get the redirect again
+		}
 	}
 	if late && !rec.headerAfterContextEnd {
 		return &response{Incomplete: true} // the handler may have stopped halfway
@@ -391,7 +422,7 @@ type DeduplicateStats struct {
 
 	Replayed   uint64 // responses that were sent again
 	Conflicts  uint64 // requests that were rejected because the first one was running
-	Mismatched uint64 // requests that were rejected because their key was used for another request
+	Mismatched uint64 // requests that were rejected because their key was used for another request or client
 	Refused    uint64 // requests that were rejected because a limit was reached, or the Store failed
 	Evicted    uint64 // responses that were removed before their TTL
 

@@ -91,6 +91,12 @@ func (c *headerChange) size() (n int64) {
 	return n
 }
 
+// isRedirect reports whether the response asks the client to send its request, with the
+// same method and key, to another URL.
+func (r *response) isRedirect() bool {
+	return r.Status == http.StatusTemporaryRedirect || r.Status == http.StatusPermanentRedirect
+}
+
 // replay sends the response again.
 func (r *response) replay(w http.ResponseWriter) {
 	if r.Incomplete {
