@@ -2,7 +2,7 @@
 //
 // Use a [Store] like a ratelimit.Keyed:
 //
-//	store, err := redis.New(client, redis.Config{Limit: ratelimit.Per(100, time.Second), Burst: 100})
+//	store, err := redis.New(client, redis.Config{Name: "api", Limit: ratelimit.Per(100, time.Second)})
 //	...
 //	handler = ratelimit.Middleware(store, ratelimit.ByClientIP, handler)
 //
@@ -13,13 +13,19 @@
 // without the network. Package ratelimit limits each process separately.
 //
 // The package works with Redis 5 and later and with Valkey, also with Sentinel and Cluster.
+// An ACL must allow EVAL, EVALSHA, GET, SET and TIME.
 //
 // # Guarantees
 //
 // Each key has one token bucket. In any time t, all clients together take at most
 // burst + limit*t tokens. Only the clock of the Redis server matters, not those of the
-// clients. A key expires when its bucket is full again. If you change the limit, buckets
-// keep their tokens, up to the new burst.
+// clients. A key expires when its bucket is full again. A call takes its tokens once, even if
+// the client sends it again after a lost answer.
+//
+// Stores share their buckets only if they have the same Name and Prefix, whatever the keys
+// contain. If you change the limit of such Stores, buckets keep their tokens, up to the new
+// burst. Stores with neither Name nor Prefix share their buckets only if they have the same
+// Limit and Burst. So give each limit a Name.
 //
 // # Pitfalls
 //
@@ -28,8 +34,12 @@
 // to a replica that had not received the latest writes.
 //
 // While the Redis server does not answer, Take returns an error after Config.Timeout. Set
-// Config.FailOpen if your service should rather work without the limit.
+// Config.FailOpen if your service should rather work without the limit. The Store then logs a
+// warning, and [Store.Undecided] counts the calls.
 //
 // If the clock of the Redis server is set forward, the buckets get tokens for that time. If it
 // is set back, they lose none.
+//
+// With Redis Cluster, set ClusterOptions.ClusterStateReloadInterval to a few seconds. By
+// default, go-redis can take a minute to find the new primary after a failover.
 package redis

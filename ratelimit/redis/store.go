@@ -6,6 +6,8 @@ import (
 	_ "embed"
 	"errors"
 	"fmt"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
@@ -13,6 +15,7 @@ import (
 	"github.com/parley-go/parley/internal/callerror"
 	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/internal/detach"
+	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/internal/validate"
 	"github.com/parley-go/parley/ratelimit"
 )
@@ -31,7 +34,8 @@ type Config struct {
 	// maximum is lower for some limits with a long Period. Default what Limit allows in a
 	// second, at least 1.
 	Burst int
-	// Name is the Policy in Decisions. Default "default".
+	// Name tells this limit from others on the same Redis server, and is the Policy in
+	// Decisions. Default "default".
 	Name string
 	// Prefix is prepended to each key on the Redis server. Default "ratelimit:" + Name + ":".
 	Prefix string
@@ -41,6 +45,9 @@ type Config struct {
 	// error. The Decision then has no Limit. By default, Take returns an error, and
 	// ratelimit.Middleware rejects the request with status 503.
 	FailOpen bool
+	// Logger gets a warning, at most once a minute, while FailOpen allows events because of
+	// an error. Default slog.Default().
+	Logger *slog.Logger
 }
 
 // A Store is a ratelimit.Store with token buckets on a Redis server. All methods are safe for
@@ -49,6 +56,10 @@ type Store struct {
 	client goredis.Scripter
 	config Config
 	script *goredis.Script
+	id     string // see limitID
+
+	undecided atomic.Uint64
+	warnedAt  atomic.Pointer[time.Time]
 
 	// The script counts in units, so that it needs no fractions.
 	unitsPerMicro int64 // how many units come back in a microsecond
@@ -79,13 +90,13 @@ func New(client goredis.Scripter, config Config) (*Store, error) {
 		perSecond := float64(config.Limit.Events) * float64(time.Second) / float64(config.Limit.Period)
 		config.Burst = int(max(1, min(1<<31-1, perSecond)))
 	}
-	config.Name = cmp.Or(config.Name, "default")
-	config.Prefix = cmp.Or(config.Prefix, "ratelimit:"+config.Name+":")
+	config.Name = cmp.Or(config.Name, defaultName)
+	config.Prefix = cmp.Or(config.Prefix, defaultPrefix(config.Name))
 	if _, err := ratelimit.New(config.Limit, config.Burst); err != nil {
 		return nil, fmt.Errorf("%w: Config: %w", ErrInvalid, err)
 	}
 
-	s := &Store{client: client, config: config, script: goredis.NewScript(source)}
+	s := &Store{client: client, config: config, script: goredis.NewScript(source), id: limitID(config)}
 	check := validate.New(ErrInvalid, "Config")
 	check.Field(config.Timeout >= time.Millisecond, "Timeout", config.Timeout, "at least 1ms, or 0 for 1s")
 	check.Field(int64(config.Limit.Events) <= maxExact/1000, "Limit.Events", config.Limit.Events, "at most 2^52/1000")
@@ -115,7 +126,8 @@ func gcd(a, b int64) int64 {
 }
 
 // Take takes n tokens of the key, or none if there are too few. If n is 0 or less, it is
-// always allowed and takes nothing. If n is more than the burst, it is never allowed.
+// always allowed and takes nothing. If n is more than the burst, it is never allowed. Of a
+// key with more than 1,024 bytes, only a hash is stored.
 //
 // Take needs one round trip to the Redis server. It returns when ctx ends or after
 // Config.Timeout, whatever the timeouts of the client are.
@@ -136,15 +148,33 @@ func (s *Store) Take(ctx context.Context, key string, n int) (ratelimit.Decision
 	}
 	result, err := s.run(ctx, key, max(0, n))
 	if err != nil {
-		if s.config.FailOpen && !errors.Is(ctx.Err(), context.Canceled) {
-			return ratelimit.Decision{Allowed: true, Policy: s.config.Name}, nil
-		}
-		return ratelimit.Decision{}, failure(err)
+		return s.handleError(ctx, err)
 	}
 	d.Allowed = result[0] == 1
 	d.Remaining = int(result[1])
 	d.RetryAfter = time.Duration(result[2]) * time.Microsecond
 	return d, nil
+}
+
+// Undecided returns for how many calls of Take the Redis server has not answered or has
+// returned an error. With Config.FailOpen, these calls were allowed without a limit.
+func (s *Store) Undecided() uint64 { return s.undecided.Load() }
+
+// handleError returns the result of Take after the script has failed.
+func (s *Store) handleError(ctx context.Context, err error) (ratelimit.Decision, error) {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return ratelimit.Decision{}, failure(err)
+	}
+	count := s.undecided.Add(1)
+	if !s.config.FailOpen {
+		return ratelimit.Decision{}, failure(err)
+	}
+	now, last := time.Now(), s.warnedAt.Load()
+	if (last == nil || now.Sub(*last) >= time.Minute) && s.warnedAt.CompareAndSwap(last, &now) {
+		logger := cmp.Or(s.config.Logger, slog.Default())
+		logger.WarnContext(ctx, "ratelimit/redis: the limit is off because of an error", "name", s.config.Name, "undecided", count, "error", err)
+	}
+	return ratelimit.Decision{Allowed: true, Policy: s.config.Name}, nil
 }
 
 // run runs the script and returns its three results. If the server does not answer in time,
@@ -153,8 +183,10 @@ func (s *Store) Take(ctx context.Context, key string, n int) (ratelimit.Decision
 func (s *Store) run(ctx context.Context, key string, n int) ([]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.config.Timeout)
 	defer cancel()
+	keys := s.scriptKeys(key, rng.Text())
+	resendMillis := s.config.Timeout.Milliseconds() + 1 // the client sends nothing after ctx has ended
 	result, err := detach.Call(ctx, func() ([]int64, error) {
-		return s.script.Run(ctx, s.client, []string{s.config.Prefix + key}, s.unitsPerMicro, s.unitsPerToken, s.config.Burst, n).Int64Slice()
+		return s.script.Run(ctx, s.client, keys, s.unitsPerMicro, s.unitsPerToken, s.config.Burst, n, s.id, resendMillis).Int64Slice()
 	})
 	if err == nil && len(result) != 3 {
 		err = fmt.Errorf("the script returned %d numbers, want 3", len(result))

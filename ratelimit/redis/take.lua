@@ -1,28 +1,47 @@
--- Takes n tokens from the bucket with the key KEYS[1], or none if there are too few.
+-- Takes n tokens from a bucket, or none if there are too few.
 -- Returns whether they were taken, how many whole tokens remain, and after how many
 -- microseconds there will be enough.
 --
--- The value of the key is "level unitsPerToken time". level is how full the bucket was at
+-- Two limits can arrive at the same name for a bucket, KEYS[1]. All releases use that name,
+-- so the first limit keeps it and writes its ID to KEYS[2]. Any other limit uses KEYS[3],
+-- whose name contains its ID. KEYS[4] exists if this call has already taken its tokens, and
+-- the client has sent it again.
+--
+-- The value of a bucket is "level unitsPerToken time". level is how full the bucket was at
 -- that time, in units. time is in microseconds on the clock of this server. All numbers are
 -- integers below 2^53, which Lua represents exactly.
 local unitsPerMicro, unitsPerToken = tonumber(ARGV[1]), tonumber(ARGV[2])
 local burst, n = tonumber(ARGV[3]), tonumber(ARGV[4])
+local limitID, resendMillis = ARGV[5], ARGV[6]
 local size = burst * unitsPerToken
-local clock = redis.call('TIME')
+local clock = redis.pcall('TIME')
+if clock.err then
+	return redis.error_reply('ERR the script needs the command TIME: ' .. clock.err)
+end
 local now = clock[1] * 1000000 + clock[2]
+
+local key, value = KEYS[3], redis.call('GET', KEYS[3])
+if not value and (redis.call('GET', KEYS[2]) or limitID) == limitID then
+	key, value = KEYS[1], redis.call('GET', KEYS[1])
+end
+if redis.call('GET', KEYS[4]) then
+	n = 0
+end
 
 -- The key expires when the bucket is full, because a full bucket is the same as none.
 local function save(level)
-	local millisUntilFull = math.ceil((size - level) / unitsPerMicro / 1000) + 1
-	redis.call('SET', KEYS[1], string.format('%.0f %.0f %.0f', level, unitsPerToken, now), 'PX', string.format('%.0f', millisUntilFull))
+	local millisUntilFull = string.format('%.0f', math.ceil((size - level) / unitsPerMicro / 1000) + 1)
+	redis.call('SET', key, string.format('%.0f %.0f %.0f', level, unitsPerToken, now), 'PX', millisUntilFull)
+	if key == KEYS[1] then
+		redis.call('SET', KEYS[2], limitID, 'PX', millisUntilFull)
+	end
 end
 
 local level, clockWentBack = size, false
-local value = redis.call('GET', KEYS[1])
 if value then
 	local oldLevel, oldUnits, time = string.match(value, '^(%d+) (%d+) (%d+)$')
 	if not oldLevel then
-		return redis.error_reply('ERR ' .. KEYS[1] .. ' is not a bucket of this package')
+		return redis.error_reply('ERR ' .. key .. ' is not a bucket of this package, or a newer release has written it')
 	end
 	level, oldUnits, time = tonumber(oldLevel), tonumber(oldUnits), tonumber(time)
 	if oldUnits ~= unitsPerToken then -- the limit has changed
@@ -47,5 +66,8 @@ end
 level = level - n * unitsPerToken
 if n > 0 or clockWentBack then
 	save(level)
+end
+if n > 0 then
+	redis.call('SET', KEYS[4], '1', 'PX', resendMillis)
 end
 return {1, math.floor(level / unitsPerToken), 0}

@@ -1,0 +1,48 @@
+package redis
+
+import (
+	"crypto/sha256"
+	"fmt"
+	"strings"
+)
+
+const (
+	// maxPlainKey is the longest key of a user that is stored as it is, in bytes.
+	maxPlainKey = 1024
+	// reserved is in every name that this package derives from a key, and in no other name.
+	reserved = "#parley:"
+)
+
+// limitID identifies a limit on the Redis server. c has its defaults.
+func limitID(c Config) string {
+	identity := fmt.Appendf(nil, "%x %x", c.Prefix, c.Name)
+	if c.Name == defaultName && c.Prefix == defaultPrefix(defaultName) {
+		identity = fmt.Appendf(identity, " %d %d %d", c.Limit.Events, c.Limit.Period, c.Burst)
+	}
+	return fmt.Sprintf("%.8x", sha256.Sum256(identity))
+}
+
+const defaultName = "default"
+
+func defaultPrefix(name string) string { return "ratelimit:" + name + ":" }
+
+// scriptKeys returns the KEYS of take.lua for one call of Take. All begin with the prefix,
+// and all are in the same slot of a cluster.
+func (s *Store) scriptKeys(key, takeID string) []string {
+	bucket := s.config.Prefix + key
+	tag, ok := sameSlot(bucket)
+	if !ok || len(key) > maxPlainKey || strings.Contains(bucket, reserved) {
+		bucket, tag = fmt.Sprintf("%s%s{%x}", s.config.Prefix, reserved, sha256.Sum256([]byte(key))), ""
+	}
+	derived := bucket + reserved + tag
+	return []string{bucket, derived + "owner", derived + "bucket:" + s.id, derived + "take:" + takeID}
+}
+
+// sameSlot returns the hash tag that keeps a longer name in the cluster slot of the name it
+// begins with. There is no such tag if the name has stray braces.
+func sameSlot(name string) (tag string, ok bool) {
+	if _, rest, _ := strings.Cut(name, "{"); strings.Index(rest, "}") > 0 {
+		return "", true // the name has a tag already
+	}
+	return "{" + name + "}", !strings.ContainsAny(name, "{}")
+}
