@@ -1,9 +1,12 @@
 package main
 
 import (
+	"encoding/xml"
+	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
@@ -11,12 +14,39 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// The simulated time of synctest makes the test fast and independent of the machine.
-func TestRun(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var out strings.Builder
-		err := run(&out)
-		t.Log(out.String())
+func TestSeedDecidesTheChart(t *testing.T) {
+	chart := func(seed string) []byte {
+		path := filepath.Join(t.TempDir(), "run.svg")
+		o, err := parseFlags([]string{"-seed", seed, "-svg", path}, io.Discard)
 		require.NoError(t, err)
-	})
+		require.NoError(t, run(t, o, t.Output()))
+		svg, err := os.ReadFile(path)
+		require.NoError(t, err)
+		return svg
+	}
+	first := chart("1")
+	require.Equal(t, first, chart("1"))
+	require.NotEqual(t, first, chart("2"))
+	var parsed struct {
+		Lines []struct{} `xml:"polyline"`
+	}
+	require.NoError(t, xml.Unmarshal(first, &parsed))
+	require.Len(t, parsed.Lines, 8)
+}
+
+func TestEachProtectionIsNeeded(t *testing.T) {
+	for off, want := range map[string]string{"budget": "retries multiplied", "breaker": "while it was down", "limit": "too few requests"} {
+		o, err := parseFlags([]string{"-off", off}, io.Discard)
+		require.NoError(t, err)
+		require.ErrorContains(t, judge(simulate(t, off, o.protections, o.seed)), want)
+	}
+}
+
+func TestWrongArgumentsAreNamed(t *testing.T) {
+	for _, args := range [][]string{{"-off", "budget,fuse"}, {"fuse"}} {
+		var stderr strings.Builder
+		_, err := parseFlags(args, &stderr)
+		require.Error(t, err)
+		require.Contains(t, stderr.String(), `"fuse"`)
+	}
 }
