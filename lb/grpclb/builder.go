@@ -12,6 +12,7 @@ import (
 	"google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/balancer/endpointsharding"
 	"google.golang.org/grpc/balancer/pickfirst"
+	"google.golang.org/grpc/channelz"
 	_ "google.golang.org/grpc/health" // lets clients check the health of servers
 
 	"github.com/parley-go/parley/internal/rng"
@@ -26,11 +27,12 @@ type Builder struct {
 	config lb.Config
 
 	mu     sync.Mutex
-	active []*policy // one for each connection, in the order of their creation
+	active []*policy      // one for each connection, in the order of their creation
+	kept   []keptBalancer // the oldest first
 }
 
-// New returns a policy with the given name. Service configs refer to it by this name, which gRPC
-// converts to lower case. The error wraps lb.ErrInvalid.
+// New returns a policy with the given name. Service configs refer to it by this name.
+// The error wraps lb.ErrInvalid.
 //
 // Config.Subset limits which servers get calls, but saves no connections: gRPC connects to all
 // servers. Config.Failed gets only errors with the codes that count as failures; see the package
@@ -50,7 +52,7 @@ func (b *Builder) Name() string { return b.name }
 
 // DialOptions returns the options for grpc.NewClient that a connection with this policy needs. They
 // are a default service config that selects the policy and checks the health of the servers, and a
-// stats handler that measures streams.
+// stats handler and an interceptor that observe calls.
 //
 // To use a service config of your own, add it after these options, and select the policy in it:
 //
@@ -63,12 +65,17 @@ func (b *Builder) DialOptions() []grpc.DialOption {
 		"loadBalancingConfig": []any{map[string]any{b.name: struct{}{}}},
 		"healthCheckConfig":   map[string]any{"serviceName": ""},
 	})
-	return []grpc.DialOption{grpc.WithDefaultServiceConfig(string(config)), grpc.WithStatsHandler(statsHandler{})}
+	return []grpc.DialOption{
+		grpc.WithDefaultServiceConfig(string(config)),
+		grpc.WithStatsHandler(statsHandler{}),
+		grpc.WithChainStreamInterceptor(watchStream),
+	}
 }
 
 // Balancers returns the targets of all connections that use the policy at the moment, and their
 // balancers. The oldest connection is the first. Use it to look at the statistics of a balancer, or to
-// drain a server. A connection that is idle for long has no balancer, and later gets a new one.
+// drain a server. A connection that is idle for long is left out until its next call. It then gets a
+// new balancer, unless the old one has a draining server.
 func (b *Builder) Balancers() iter.Seq2[string, *lb.Balancer] {
 	b.mu.Lock()
 	active := slices.Clone(b.active)
@@ -84,15 +91,12 @@ func (b *Builder) Balancers() iter.Seq2[string, *lb.Balancer] {
 
 // Build is called by gRPC for each connection.
 func (b *Builder) Build(cc balancer.ClientConn, options balancer.BuildOptions) balancer.Balancer {
-	backends, err := lb.New(b.config)
-	if err != nil {
-		panic(err) // New has checked the config
-	}
-	conn := &clientConn{ClientConn: cc, balancer: backends}
+	conn := &clientConn{ClientConn: cc, balancer: b.balancerFor(options.ChannelzParent)}
 	p := &policy{
 		Balancer: endpointsharding.NewBalancer(conn, options, balancer.Get(pickfirst.Name).Build, endpointsharding.Options{}),
 		conn:     conn,
 		target:   options.Target.String(),
+		channel:  options.ChannelzParent,
 		builder:  b,
 	}
 	b.mu.Lock()
@@ -100,6 +104,41 @@ func (b *Builder) Build(cc balancer.ClientConn, options balancer.BuildOptions) b
 	b.active = append(b.active, p)
 	p.refresh = time.AfterFunc(refreshInterval(), p.resolve)
 	return p
+}
+
+// A keptBalancer has a draining server, and belongs to a connection that is idle or closed.
+// gRPC does not say which, so a Builder keeps the latest maxKept of them.
+type keptBalancer struct {
+	channel  channelz.Identifier
+	balancer *lb.Balancer
+}
+
+const maxKept = 1024
+
+// keepIfDraining is called when a policy is closed. The caller holds mu.
+func (b *Builder) keepIfDraining(p *policy) {
+	for backend := range p.conn.balancer.Backends() {
+		if backend.State == lb.Draining {
+			b.kept = append(b.kept, keptBalancer{p.channel, p.conn.balancer})
+			b.kept = slices.Delete(b.kept, 0, max(0, len(b.kept)-maxKept))
+			return
+		}
+	}
+}
+
+// balancerFor returns the kept balancer of a connection, or a new one.
+func (b *Builder) balancerFor(channel channelz.Identifier) *lb.Balancer {
+	backends, err := lb.New(b.config)
+	if err != nil {
+		panic(err) // New has checked the config
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if i := slices.IndexFunc(b.kept, func(k keptBalancer) bool { return k.channel == channel }); i >= 0 {
+		backends = b.kept[i].balancer
+		b.kept = slices.Delete(b.kept, i, i+1)
+	}
+	return backends
 }
 
 // refreshInterval returns the time until the next lookup of the servers. It is random, so that clients

@@ -28,11 +28,17 @@
 // # What to know
 //
 //   - These status codes count as failures of a server: Unknown, DeadlineExceeded, Internal,
-//     Unavailable and DataLoss. ResourceExhausted and Canceled say nothing about it. With all
-//     others, the server has done its work.
+//     Unavailable and DataLoss. A server that answers ResourceExhausted gets fewer calls, but
+//     opens no breaker. Canceled says nothing. With all others, the server has done its work.
+//   - Errors of the caller do not count: invalid metadata, a message that cannot be encoded,
+//     or an upload that times out while the server waits for its next message.
 //   - The servers are looked up again every 30 seconds. So new servers get calls, which gRPC-Go's
 //     own policies do not ensure with DNS.
-//   - If the servers have the gRPC health service, those that are not SERVING get no calls.
+//   - If the servers have the gRPC health service, those that are not SERVING get no calls. A
+//     server that refuses health checks, for example for lack of a token, counts as healthy.
+//     Send tokens with grpc.WithPerRPCCredentials, so that health checks have them too.
+//   - A call waits up to a second for a server that is connecting, if that server owns its hash
+//     key or has a better priority than the connected ones.
 //   - A stream stays on the server where it began. The balancer measures the time until its first
 //     response, and counts it as in flight until it ends.
 //   - The package is not related to the old protocol "grpclb" for external load balancers.

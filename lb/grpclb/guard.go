@@ -2,12 +2,17 @@ package grpclb
 
 import (
 	"context"
+	"errors"
+	"io"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 
 	"github.com/parley-go/parley/breaker"
+	"github.com/parley-go/parley/internal/callerror"
 )
 
 // GuardUnary returns an interceptor that makes a call only if the guard allows it. Use it with a
@@ -18,23 +23,38 @@ import (
 // The package documentation says which codes of other errors count as failures.
 func GuardUnary(g breaker.Guard) grpc.UnaryClientInterceptor {
 	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
-		return guarded(ctx, g, func() error { return invoke(ctx, method, request, reply, conn, options...) })
+		return guarded(ctx, g, func(permit *sharedPermit) error {
+			var e exchange
+			err := invoke(ctx, method, request, reply, conn, e.observe(options)...)
+			permit.done(ctx, e.errorToReport(request, err))
+			return err
+		})
 	}
 }
 
-// GuardStream is GuardUnary for streams. A stream is a running call until it ends.
+// GuardStream is GuardUnary for streams. A breaker.Breaker counts a success when the caller
+// receives the first message. For other guards, a stream is a running call until it ends.
 func GuardStream(g breaker.Guard) grpc.StreamClientInterceptor {
 	return func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
-		permit, err := g.Acquire(ctx)
+		permit, err := acquire(ctx, g)
 		if err != nil {
-			return nil, withStatus(err, codes.Unavailable)
+			return nil, err
 		}
-		ended := grpc.OnFinish(func(err error) { permit.Done(ctx, errorToReport(err)) })
-		stream, err := open(ctx, desc, conn, method, append(options[:len(options):len(options)], ended)...)
+		var e exchange
+		s := &watchedStream{desc: desc, onAnswer: permit.answered}
+		ended := grpc.OnFinish(func(err error) {
+			if e.reachedServer() {
+				permit.done(ctx, s.errorToReport(err, len(e.trailer) > 0))
+			} else {
+				permit.done(ctx, unsentErrorToReport(err))
+			}
+		})
+		s.ClientStream, err = open(ctx, desc, conn, method, append(e.observe(options), ended)...)
 		if err != nil {
-			permit.Done(ctx, errorToReport(err)) // does nothing if gRPC has called ended
+			permit.done(ctx, unsentErrorToReport(err)) // does nothing if gRPC has called ended
+			return nil, err
 		}
-		return stream, err
+		return s, nil
 	}
 }
 
@@ -47,33 +67,98 @@ func GuardUnaryServer(g breaker.Guard) grpc.UnaryServerInterceptor {
 		if isHealthCheck(info.FullMethod) {
 			return handle(ctx, request)
 		}
-		err = guarded(ctx, g, func() error {
+		err = guarded(ctx, g, func(permit *sharedPermit) error {
 			reply, err = handle(ctx, request)
+			permit.done(ctx, errorToReport(err))
 			return err
 		})
 		return reply, err
 	}
 }
 
-// GuardStreamServer is GuardUnaryServer for streams. A stream is a running call until it ends.
+// GuardStreamServer is GuardUnaryServer for streams. A breaker.Breaker counts a success when the
+// handler sends the first message. For other guards, a stream is a running call until it ends.
 func GuardStreamServer(g breaker.Guard) grpc.StreamServerInterceptor {
 	return func(server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 		if isHealthCheck(info.FullMethod) {
 			return handle(server, stream)
 		}
-		return guarded(stream.Context(), g, func() error { return handle(server, stream) })
+		return guarded(stream.Context(), g, func(permit *sharedPermit) error {
+			s := &guardedServerStream{ServerStream: stream, permit: permit}
+			err := handle(server, s)
+			permit.done(stream.Context(), s.errorToReport(err))
+			return err
+		})
 	}
 }
 
-func guarded(ctx context.Context, g breaker.Guard, call func() error) error {
-	permit, err := g.Acquire(ctx)
-	if err != nil {
-		return withStatus(err, codes.Unavailable)
+type guardedServerStream struct {
+	grpc.ServerStream
+	permit     *sharedPermit
+	receiveErr atomic.Pointer[error]
+}
+
+func (s *guardedServerStream) SendMsg(m any) error {
+	err := s.ServerStream.SendMsg(m)
+	if err == nil {
+		s.permit.answered()
 	}
-	defer permit.Report(breaker.Failure) // does nothing, unless call panics
-	err = call()
-	permit.Done(ctx, errorToReport(err))
 	return err
+}
+
+func (s *guardedServerStream) RecvMsg(m any) error {
+	err := s.ServerStream.RecvMsg(m)
+	if err != nil && err != io.EOF {
+		s.receiveErr.Store(new(err))
+	}
+	return err
+}
+
+// errorToReport does not blame the handler for a message of the client that was late or invalid.
+func (s *guardedServerStream) errorToReport(err error) error {
+	if receiveErr := s.receiveErr.Load(); receiveErr != nil && errors.Is(err, *receiveErr) {
+		return callerror.Reject(err)
+	}
+	return errorToReport(err)
+}
+
+// guarded runs call if the guard allows it. call has to report its outcome.
+func guarded(ctx context.Context, g breaker.Guard, call func(*sharedPermit) error) error {
+	permit, err := acquire(ctx, g)
+	if err != nil {
+		return err
+	}
+	defer permit.fail() // does nothing, unless call panics
+	return call(permit)
+}
+
+// A sharedPermit is a permit for the goroutines of one stream.
+type sharedPermit struct {
+	mu     sync.Mutex
+	permit breaker.Permit
+}
+
+func acquire(ctx context.Context, g breaker.Guard) (*sharedPermit, error) {
+	permit, err := g.Acquire(ctx)
+	return &sharedPermit{permit: permit}, withStatus(err, codes.Unavailable)
+}
+
+func (p *sharedPermit) answered() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.permit.Answered()
+}
+
+func (p *sharedPermit) done(ctx context.Context, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.permit.Done(ctx, err)
+}
+
+func (p *sharedPermit) fail() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.permit.Report(breaker.Failure)
 }
 
 // isHealthCheck reports whether a method belongs to the gRPC health service. Each client of a server

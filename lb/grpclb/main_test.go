@@ -26,12 +26,16 @@ import (
 // constant: policies can only be registered before the first connection.
 var policies = map[string]*grpclb.Builder{}
 
+// balancerFailures counts the failures that the policy "counting" has seen.
+var balancerFailures atomic.Int64
+
 func TestMain(m *testing.M) {
 	for name, config := range map[string]lb.Config{
-		"parley": {DisableSlowStart: true},
-		"zones":  {Zone: "near"},
-		"hash":   {Policy: lb.ConsistentHash{}},
-		"robin":  {Policy: lb.RoundRobin{}, DisableSlowStart: true},
+		"parley":   {DisableSlowStart: true},
+		"counting": {Failed: func(error) bool { balancerFailures.Add(1); return true }},
+		"zones":    {Zone: "near"},
+		"hash":     {Policy: lb.ConsistentHash{}},
+		"robin":    {Policy: lb.RoundRobin{}, DisableSlowStart: true},
 	} {
 		policy, err := grpclb.New(name, config)
 		if err != nil {

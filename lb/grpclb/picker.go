@@ -3,13 +3,15 @@ package grpclb
 import (
 	"context"
 	"errors"
-	"sync"
+	"fmt"
+	"math"
+	"time"
 
 	"google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/connectivity"
-	"google.golang.org/grpc/stats"
 
 	"github.com/parley-go/parley/internal/callerror"
+	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/lb"
 )
 
@@ -21,91 +23,123 @@ func WithHashKey(ctx context.Context, key string) context.Context {
 	return context.WithValue(ctx, hashKey{}, key)
 }
 
+// A server is the state of the connection to one backend.
+type server struct {
+	balancer.State
+	priority int
+	// connectingSince is zero unless the server is connecting and has not failed before.
+	connectingSince time.Time
+}
+
+// pick returns the connection to the server if it is ready.
+func (s server) pick(info balancer.PickInfo) (result balancer.PickResult, ok bool) {
+	if s.ConnectivityState != connectivity.Ready {
+		return result, false
+	}
+	result, err := s.Picker.Pick(info)
+	if wrapper, ok := result.SubConn.(*subConn); ok {
+		result.SubConn = wrapper.SubConn
+	}
+	return result, err == nil
+}
+
 // A picker picks the server for each attempt of a call.
 type picker struct {
-	balancer *lb.Balancer
-	servers  map[string]balancer.State // by the names of the backends
-	ready    balancer.Picker           // picks any server that is ready
+	conn    *clientConn
+	servers map[string]server // by the names of the backends
+
+	// The best priorities of the servers in these states; noPriority if there is no such server.
+	bestReady, bestConnecting int
+}
+
+const noPriority = math.MaxInt
+
+func newPicker(conn *clientConn, servers map[string]server) *picker {
+	p := &picker{conn: conn, servers: servers, bestReady: noPriority, bestConnecting: noPriority}
+	for _, s := range servers {
+		if s.ConnectivityState == connectivity.Ready {
+			p.bestReady = min(p.bestReady, s.priority)
+		} else if !s.connectingSince.IsZero() {
+			p.bestConnecting = min(p.bestConnecting, s.priority)
+		}
+	}
+	return p
 }
 
 // Pick implements balancer.Picker.
 func (p *picker) Pick(info balancer.PickInfo) (balancer.PickResult, error) {
+	result, err := p.pick(info)
+	if err != nil {
+		p.conn.wakeCallsSoon()
+	}
+	return result, err
+}
+
+func (p *picker) pick(info balancer.PickInfo) (balancer.PickResult, error) {
 	key, _ := info.Ctx.Value(hashKey{}).(string)
+	if p.shouldWaitForConnection(info.Ctx, key) {
+		return balancer.PickResult{}, balancer.ErrNoSubConnAvailable
+	}
 	request := lb.Request{Key: key, Tried: lb.TriedFrom(info.Ctx)}
-	for range len(p.servers) + 1 {
-		pick, err := p.balancer.Pick(request)
+	for i := range 2*len(p.servers) + 1 {
+		pick, err := p.conn.balancer.Pick(request)
 		if err != nil {
 			return balancer.PickResult{}, err
 		}
-		if server := p.servers[pick.Backend().Name]; server.ConnectivityState == connectivity.Ready {
-			result, err := server.Picker.Pick(info)
-			if err == nil {
-				return attemptFrom(info.Ctx).start(pick, result), nil
-			}
+		if result, ok := p.servers[pick.Backend().Name].pick(info); ok {
+			return attemptFrom(info.Ctx).start(pick, result), nil
 		}
 		pick.Done(errNotReady)
-		if request.Tried == nil {
-			request.Tried = new(lb.Tried) // so that later picks do not keep choosing the same server
+		if request.Tried == nil || i == len(p.servers) {
+			request.Tried = new(lb.Tried) // go through all servers, also those of earlier attempts
 		}
 	}
-	return p.ready.Pick(info)
+	return p.pickAnyReady(info)
+}
+
+// maxConnectWait is how long calls wait for a certain server while others are ready.
+const maxConnectWait = time.Second
+
+// shouldWaitForConnection reports whether a call belongs to a server that is still
+// connecting, because of its key or of the server's priority. The call keeps about half of
+// its time for another server.
+func (p *picker) shouldWaitForConnection(ctx context.Context, key string) bool {
+	if p.bestConnecting == noPriority || key == "" && p.bestConnecting >= p.bestReady {
+		return false
+	}
+	pick, err := p.conn.balancer.Pick(lb.Request{Key: key}) // without Tried, which would keep the server
+	if err != nil {
+		return false
+	}
+	defer pick.Done(errNotReady)
+	limit := maxConnectWait
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)-wakeInterval)
+	}
+	return time.Since(p.servers[pick.Backend().Name].connectingSince) < limit
+}
+
+// pickAnyReady is the last resort if no server that the balancer offers is ready. It also
+// takes an ejected server, but never a draining one.
+func (p *picker) pickAnyReady(info balancer.PickInfo) (balancer.PickResult, error) {
+	err := fmt.Errorf("%w: all servers that are ready are draining", lb.ErrNoBackends)
+	var ready []balancer.PickResult
+	for backend := range p.conn.balancer.Backends() {
+		if backend.State == lb.Draining {
+			continue
+		}
+		s := p.servers[backend.Name]
+		if result, ok := s.pick(info); ok {
+			ready = append(ready, result)
+		} else if s.ConnectivityState != connectivity.TransientFailure {
+			err = balancer.ErrNoSubConnAvailable
+		}
+	}
+	if len(ready) == 0 {
+		return balancer.PickResult{}, err
+	}
+	return ready[rng.Uint64()%uint64(len(ready))], nil
 }
 
 // errNotReady tells the balancer that the server did not get the call.
 var errNotReady = callerror.Reject(errors.New("grpclb: not connected"))
-
-// An attempt is one attempt of a call. It joins what the picker and the stats handler know about it.
-type attempt struct {
-	mu   sync.Mutex
-	pick lb.Pick
-}
-
-type attemptKey struct{}
-
-func attemptFrom(ctx context.Context) *attempt {
-	if a, ok := ctx.Value(attemptKey{}).(*attempt); ok {
-		return a
-	}
-	return new(attempt) // the connection has no statsHandler
-}
-
-// start begins the attempt, and returns the result with a Done that ends it.
-func (a *attempt) start(pick lb.Pick, result balancer.PickResult) balancer.PickResult {
-	a.mu.Lock()
-	a.pick = pick
-	a.mu.Unlock()
-	done := result.Done
-	result.Done = func(info balancer.DoneInfo) {
-		if done != nil {
-			done(info)
-		}
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		if info.Err == nil && !info.BytesSent {
-			a.pick.Done(errNotReady) // the connection was lost before the call was sent
-			return
-		}
-		a.pick.Done(errorToReport(info.Err))
-	}
-	return result
-}
-
-// A statsHandler tells the balancer when the response to a call begins. Without it, a stream would
-// seem to take as long as it is open.
-type statsHandler struct{}
-
-func (statsHandler) TagRPC(ctx context.Context, _ *stats.RPCTagInfo) context.Context {
-	return context.WithValue(ctx, attemptKey{}, new(attempt))
-}
-
-func (statsHandler) HandleRPC(ctx context.Context, event stats.RPCStats) {
-	if _, ok := event.(*stats.InHeader); ok {
-		a := attemptFrom(ctx)
-		a.mu.Lock()
-		defer a.mu.Unlock()
-		a.pick.Answered()
-	}
-}
-
-func (statsHandler) TagConn(ctx context.Context, _ *stats.ConnTagInfo) context.Context { return ctx }
-func (statsHandler) HandleConn(context.Context, stats.ConnStats)                       {}

@@ -3,12 +3,15 @@ package grpclb
 import (
 	"cmp"
 	"slices"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/balancer"
 	"google.golang.org/grpc/balancer/base"
 	"google.golang.org/grpc/balancer/endpointsharding"
 	"google.golang.org/grpc/balancer/pickfirst"
+	"google.golang.org/grpc/channelz"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/resolver"
 
@@ -20,13 +23,15 @@ import (
 type policy struct {
 	balancer.Balancer
 	conn    *clientConn
-	target  string // of the connection
+	target  string              // of the connection
+	channel channelz.Identifier // of the connection; stays the same after idleness
 	builder *Builder
 	refresh *time.Timer
 }
 
 // UpdateClientConnState gets the servers from the resolver.
 func (p *policy) UpdateClientConnState(state balancer.ClientConnState) error {
+	p.conn.resolved.Store(true)
 	state.ResolverState = pickfirst.EnableHealthListener(state.ResolverState)
 	return p.Balancer.UpdateClientConnState(state)
 }
@@ -46,6 +51,7 @@ func (p *policy) Close() {
 	p.builder.mu.Lock()
 	p.builder.active = slices.DeleteFunc(p.builder.active, func(other *policy) bool { return other == p })
 	p.refresh.Stop()
+	p.builder.keepIfDraining(p)
 	p.builder.mu.Unlock()
 	p.Balancer.Close()
 }
@@ -55,32 +61,86 @@ func (p *policy) Close() {
 type clientConn struct {
 	balancer.ClientConn
 	balancer *lb.Balancer
+	servers  map[string]server // only UpdateState uses it
+	resolved atomic.Bool       // the resolver has returned servers
+	waking   atomic.Bool       // the timer of wakeCallsSoon is running
+
+	mu        sync.Mutex
+	published balancer.State // guarded by mu
+}
+
+// NewSubConn connects to a server.
+func (c *clientConn) NewSubConn(addresses []resolver.Address, options balancer.NewSubConnOptions) (balancer.SubConn, error) {
+	//lint:ignore SA1019 only the use of several addresses is deprecated
+	conn, err := c.ClientConn.NewSubConn(addresses, options)
+	if err != nil {
+		return nil, err
+	}
+	return &subConn{conn}, nil
 }
 
 // UpdateState is called with the new states of all servers. Calls do not overlap.
 func (c *clientConn) UpdateState(state balancer.State) {
+	if err := c.setServers(endpointsharding.ChildStatesFromPicker(state.Picker)); err != nil {
+		state = balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: base.NewErrPicker(err)}
+	} else if state.ConnectivityState == connectivity.Ready {
+		state.Picker = newPicker(c, c.servers)
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.published = state
+	c.ClientConn.UpdateState(state)
+}
+
+// setServers updates the balancer. It returns an error if a resolver has set an invalid weight.
+func (c *clientConn) setServers(children []endpointsharding.ChildState) error {
+	if !c.resolved.Load() {
+		return nil // keep the draining backends from before the connection was idle
+	}
 	backends := []lb.Backend{}
-	states := map[string]balancer.State{}
-	for _, server := range endpointsharding.ChildStatesFromPicker(state.Picker) {
-		backend := backendOf(server.Endpoint)
-		if _, duplicate := states[backend.Name]; !duplicate {
-			backends = append(backends, backend)
-			states[backend.Name] = server.State
+	servers := map[string]server{}
+	for _, child := range children {
+		backend := backendOf(child.Endpoint)
+		if _, duplicate := servers[backend.Name]; duplicate {
+			continue
 		}
+		s := server{State: child.State, priority: backend.Priority}
+		if s.ConnectivityState == connectivity.Connecting || s.ConnectivityState == connectivity.Idle {
+			before, known := c.servers[backend.Name]
+			s.connectingSince = before.connectingSince
+			if !known || before.ConnectivityState == connectivity.Ready {
+				s.connectingSince = time.Now()
+			}
+		}
+		backends = append(backends, backend)
+		servers[backend.Name] = s
 	}
 	slices.SortFunc(backends, func(a, b lb.Backend) int { return cmp.Compare(a.Name, b.Name) })
-	if err := c.balancer.Set(backends...); err != nil { // a resolver has set an invalid weight
-		c.ClientConn.UpdateState(balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: base.NewErrPicker(err)})
-		return
+	if err := c.balancer.Set(backends...); err != nil {
+		return err
 	}
-	for name, s := range states {
+	for name, s := range servers {
 		// A server that is still connecting is not unhealthy, but the picker avoids it.
 		_ = c.balancer.SetHealth(name, s.ConnectivityState != connectivity.TransientFailure)
 	}
-	if state.ConnectivityState == connectivity.Ready {
-		state.Picker = &picker{c.balancer, states, state.Picker}
+	c.servers = servers
+	return nil
+}
+
+const wakeInterval = 20 * time.Millisecond
+
+// wakeCallsSoon makes the waiting calls pick again. gRPC does that only when a connection
+// changes, but a pick also depends on the time, on Resume and on the user's lb.PolicyFunc.
+func (c *clientConn) wakeCallsSoon() {
+	if c.waking.Swap(true) {
+		return
 	}
-	c.ClientConn.UpdateState(state)
+	time.AfterFunc(wakeInterval, func() {
+		c.waking.Store(false)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.ClientConn.UpdateState(c.published) // has no effect after the policy was closed
+	})
 }
 
 type backendKey struct{}
