@@ -1,6 +1,7 @@
 package ratelimit
 
 import (
+	"net"
 	"net/http"
 	"net/netip"
 	"slices"
@@ -30,7 +31,7 @@ const maxProxies = 32
 // A client can send any X-Forwarded-For field. Therefore only the part that trusted
 // proxies have appended counts: the client's address is the last one in the field that is
 // not in trusted. If the connection does not come from a trusted address, the field is
-// ignored.
+// ignored. A connection to a Unix socket is trusted, because only a local process can make it.
 //
 // If the field has no such address, or has another text in its place, the key is the
 // address of the last proxy that was found. The function follows at most 32 proxies.
@@ -43,13 +44,13 @@ func ByForwardedFor(trusted ...netip.Prefix) func(*http.Request) string {
 	}
 	return func(r *http.Request) string {
 		client, ok := parseAddr(r.RemoteAddr)
-		if !ok {
+		if _, isUnix := r.Context().Value(http.LocalAddrContextKey).(*net.UnixAddr); !ok && !isUnix {
 			return r.RemoteAddr
 		}
 		fields := r.Header["X-Forwarded-For"]
 		rest := "" // of the current field, which is read from its end
 		for range maxProxies {
-			if !slices.ContainsFunc(trusted, func(p netip.Prefix) bool { return p.Contains(client) }) {
+			if client.IsValid() && !slices.ContainsFunc(trusted, func(p netip.Prefix) bool { return p.Contains(client) }) {
 				break
 			}
 			if rest == "" {
@@ -69,6 +70,9 @@ func ByForwardedFor(trusted ...netip.Prefix) func(*http.Request) string {
 				break
 			}
 			client = addr
+		}
+		if !client.IsValid() {
+			return r.RemoteAddr
 		}
 		return addrKey(client)
 	}

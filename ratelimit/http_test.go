@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"math"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -223,4 +224,13 @@ func FuzzByForwardedFor(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestProxyOnAUnixSocketIsTrusted(t *testing.T) {
+	key := ratelimit.ByForwardedFor(netip.MustParsePrefix("10.0.0.0/8"))
+	ctx := context.WithValue(t.Context(), http.LocalAddrContextKey, &net.UnixAddr{Net: "unix", Name: "app.sock"})
+	for field, want := range map[string]string{"192.0.2.9, 192.0.2.1": "192.0.2.1", "192.0.2.1, 10.0.0.1": "192.0.2.1", "": "@", "unix:": "@"} {
+		r := &http.Request{RemoteAddr: "@", Header: http.Header{"X-Forwarded-For": {field}}}
+		require.Equal(t, want, key(r.WithContext(ctx)), field)
+	}
 }
