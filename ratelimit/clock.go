@@ -16,11 +16,13 @@ func (c clock) at(t time.Time) int64 {
 	return int64(max(-math.MaxInt64/2, min(math.MaxInt64/2, t.Sub(c.start))))
 }
 
+// tolerance is how far times can be out of order without any doubt about the clock.
+const tolerance = int64(time.Second)
+
 // wasSetBack reports whether a limiter has to continue from now, although it has seen the
 // later time latest. It returns false if the caller was only delayed after reading the
 // clock, because the limiter would count that delay twice.
 func (c clock) wasSetBack(now, latest int64) bool {
-	const tolerance = int64(time.Second)
 	if latest-now <= tolerance {
 		return false
 	}

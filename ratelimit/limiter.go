@@ -62,7 +62,30 @@ func (l *Limiter) Allow() bool {
 		return false // without the lock, so that an overloaded service denies events quickly
 	}
 	l.mu.Lock()
-	defer l.mu.Unlock()
+	allowed := l.takeUsual(now) || l.allowLocked(now)
+	l.mu.Unlock()
+	return allowed
+}
+
+// takeUsual does what takeLocked does in the usual case of Allow: there is a token, there is no
+// warm-up, and the bucket need not be replaced. Otherwise it changes nothing and returns false.
+func (l *Limiter) takeUsual(now int64) bool {
+	b, latest := l.bucket, max(now, l.latest)
+	elapsed := latest - b.origin
+	if b.ramp != nil || b.limit == Unlimited() || latest-now > tolerance || elapsed < 0 || elapsed > b.maxElapsed {
+		return false
+	}
+	tick := elapsed * b.ticksPerNano
+	tat := max(b.tat, tick) + b.ticksPerToken
+	if tat-tick > b.ticksPerBurst {
+		return false
+	}
+	b.tat, l.latest = tat, latest
+	return true
+}
+
+// allowLocked is Allow for a caller that holds mu.
+func (l *Limiter) allowLocked(now int64) bool {
 	a := l.takeLocked(now, 1)
 	if a.outcome == denied {
 		l.emptyUntil.Store(a.bucket.timeAt(a.newTAT - a.bucket.ticksPerBurst))

@@ -1,0 +1,43 @@
+package ratelimit_test
+
+import (
+	"math/rand/v2"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/ratelimit"
+)
+
+// Allow has a path of its own. The model tests check AllowN.
+func TestAllowEqualsAllowN(t *testing.T) {
+	limits := []ratelimit.Limit{ratelimit.Per(7, time.Second), ratelimit.Per(999_999_937, time.Second), ratelimit.Unlimited()}
+	pauses := []time.Duration{1, 50 * time.Millisecond, 2 * time.Second, time.Hour}
+	for _, warm := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			newLimiter := func() *ratelimit.Limiter {
+				l, err := ratelimit.New(limits[0], 3)
+				if warm {
+					l, err = ratelimit.NewWarm(limits[0], 3, ratelimit.WarmConfig{})
+				}
+				require.NoError(t, err)
+				return l
+			}
+			got, want, random := newLimiter(), newLimiter(), rand.New(rand.NewPCG(1, 2))
+			for step := range 10_000 {
+				switch n := random.IntN(100); {
+				case n < len(limits):
+					require.NoError(t, got.SetLimit(limits[n], 3))
+					require.NoError(t, want.SetLimit(limits[n], 3))
+				case n < 20:
+					time.Sleep(pauses[n%len(pauses)])
+				default:
+					require.Equal(t, want.AllowN(time.Now(), 1), got.Allow(), "step %d", step)
+					require.Equal(t, want.Decide(time.Now(), 0), got.Decide(time.Now(), 0), "step %d", step)
+				}
+			}
+		})
+	}
+}
