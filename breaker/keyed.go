@@ -39,6 +39,7 @@ type Keyed[K comparable] struct {
 	recent    list.List // of *keyedEntry[K], the most recently used first
 	created   uint64    // how many breakers have been created
 	untracked uint64
+	evicted   Stats // the totals of evicted breakers
 }
 
 type keyedEntry[K comparable] struct {
@@ -124,6 +125,7 @@ func (k *Keyed[K]) evict() bool {
 		e := k.recent.Back()
 		entry := e.Value.(*keyedEntry[K])
 		if entry.breaker.State() != Open && entry.breaker.Mode() == k.config.Mode {
+			k.evicted.addTotals(entry.breaker)
 			k.recent.Remove(e)
 			delete(k.entries, entry.key)
 			return true
@@ -156,6 +158,31 @@ func (k *Keyed[K]) Len() int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.recent.Len()
+}
+
+// Stats returns Opened and the totals of calls, summed over all keys. They never decrease,
+// because evicted breakers stay included. All other fields are zero.
+func (k *Keyed[K]) Stats() Stats {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	sum := k.evicted
+	sum.addTotals(k.unguarded)
+	for e := k.recent.Front(); e != nil; e = e.Next() {
+		sum.addTotals(e.Value.(*keyedEntry[K]).breaker)
+	}
+	return sum
+}
+
+func (s *Stats) addTotals(b *Breaker) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	s.Opened += b.opened
+	s.Successes += b.totals.successes.Load()
+	s.Failures += b.totals.failures.Load()
+	s.Ignored += b.totals.ignored.Load()
+	s.Slow += b.totals.slow.Load()
+	s.Late += b.totals.late.Load()
+	s.Rejected += b.totals.rejected.Load()
 }
 
 // Untracked returns how many times Get found no room for a key.

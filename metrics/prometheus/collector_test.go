@@ -97,6 +97,10 @@ type subscription struct{}
 
 func (subscription) Dropped() uint64 { return 1 }
 
+type redisLimit struct{}
+
+func (redisLimit) Undecided() uint64 { return 2 }
+
 // text returns the metrics as Prometheus gets them. It fails if a parser does not understand them, or
 // if they break the conventions.
 func text(t *testing.T, c prometheus.Collector) string {
@@ -145,7 +149,7 @@ func TestAllMetrics(t *testing.T) {
 		stats[ratelimit.KeyedStats]{}, stats[shared.Stats]{}, leader{}, stats[tcp.Stats]{}, status[quorum.Status, quorum.Stats]{},
 		status[gossip.Status, struct{}]{}, subscription{}, fixedLog{},
 	))
-	require.NoError(t, c.Add("other", keyed, stats[breaker.AdaptiveStats]{}, connections{balancer}))
+	require.NoError(t, c.Add("other", keyed, redisLimit{}, stats[breaker.AdaptiveStats]{}, connections{balancer}))
 
 	got := text(t, c)
 	if *update {
@@ -166,6 +170,7 @@ func TestAddErrors(t *testing.T) {
 	require.ErrorIs(t, c.Add("a", budget), metrics.ErrInvalid)
 	require.NoError(t, c.Add("b", budget))
 	require.ErrorIs(t, c.Add("c", nil), metrics.ErrInvalid)
+	require.ErrorContains(t, c.Add("c", (*breaker.Breaker)(nil)), "nil *breaker.Breaker")
 	c.Remove("a")
 	require.NoError(t, c.Add("a", budget))
 }
@@ -178,7 +183,7 @@ func TestInvalidText(t *testing.T) {
 	require.NoError(t, c.Add("\xff", b))
 	c.Storage("\xff", raft.NewMemoryStorage())
 	c.Proposer("\xff", nil)
-	require.Contains(t, text(t, c), `backend="�\"\n"`)
+	require.Contains(t, text(t, c), `backend="�ff\"\n"`)
 }
 
 func TestRemoveAlsoRemovesLatencies(t *testing.T) {

@@ -29,4 +29,7 @@
 // There are some metrics for each backend of a balancer and for each peer of a node. With thousands of
 // them, drop the metrics that begin with parley_lb_backend_ and parley_transport_peer_ in the scrape
 // configuration.
+//
+// A breaker.Keyed has the counters of a Breaker, summed over its keys, with the label keyed="true". If its
+// keys are strings, parley_breaker_key_state names up to 100 that are open and 100 that are half-open.
 package metrics
