@@ -33,7 +33,11 @@
 //
 // Only calls that belong to a trace have spans: the context must contain a span, for example from
 // otelhttp.NewHandler. So the messages that protocols send by themselves, such as heartbeats, are not
-// recorded.
+// recorded. Baggage travels without a span, too. A span uses the TracerProvider of its parent, or the one
+// given to otel.SetTracerProvider if the parent is remote.
+//
+// A span that fails has the attribute error.type: a transport.Code, "timeout", "rejected", "not_sent",
+// "panic" or "_OTHER".
 //
 // One-way messages of a transport and the events of a pubsub.Bus do not carry the trace.
 package tracing

@@ -38,7 +38,7 @@ func Example() {
 	}
 	// Output:
 	// Ann <nil>
-	// fetch profile [{"server.address":"10.0.0.1:80"}]
+	// fetch profile [{"server.address":"10.0.0.1"} {"server.port":80}]
 	// request []
 }
 

@@ -32,14 +32,16 @@ type broker struct{ pubsub.Broker }
 
 func (b *broker) Append(ctx context.Context, topic, key string, value []byte, headers ...pubsub.Header) (offset pubsub.Offset, err error) {
 	if !trace.SpanContextFromContext(ctx).IsValid() {
-		return b.Broker.Append(ctx, topic, key, value, headers...)
+		return b.Broker.Append(ctx, topic, key, value, addTrace(ctx, topic, headers)...) // there can be baggage
 	}
 	ctx, span := start(ctx, "send "+topic, trace.SpanKindProducer, messagingAttributes("send", topic)...)
-	defer func() { end(ctx, span, err) }()
-	if offset, err = b.Broker.Append(ctx, topic, key, value, addTrace(ctx, topic, headers)...); err == nil {
-		span.SetAttributes(messageID(offset))
-	}
-	return offset, err
+	return run(ctx, span, func() (pubsub.Offset, error) {
+		offset, err := b.Broker.Append(ctx, topic, key, value, addTrace(ctx, topic, headers)...)
+		if err == nil {
+			span.SetAttributes(messageID(offset))
+		}
+		return offset, err
+	})
 }
 
 // addTrace returns the headers with as much of the trace as fits.
@@ -56,8 +58,6 @@ func addTrace(ctx context.Context, topic string, headers []pubsub.Header) []pubs
 	}
 	return headers
 }
-
-var errPanic = errors.New("the handler panicked")
 
 func (b *broker) Consume(ctx context.Context, topic string, group pubsub.Group, handle pubsub.Handler) error {
 	if handle == nil {

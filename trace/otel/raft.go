@@ -25,6 +25,5 @@ type proposer struct {
 
 func (p *proposer) Propose(ctx context.Context, command []byte) (result []byte, err error) {
 	ctx, span := start(ctx, p.spanName, trace.SpanKindInternal, attribute.Int("parley.raft.command.size", len(command)))
-	defer func() { end(ctx, span, err) }()
-	return p.next.Propose(ctx, command)
+	return run(ctx, span, func() ([]byte, error) { return p.next.Propose(ctx, command) })
 }

@@ -97,8 +97,12 @@ func TestTraceGoesOnAtOtherNodes(t *testing.T) {
 				require.Contains(t, all[name].Status.Description, "no money", name)
 				parent = all[name]
 			}
-			require.Equal(t, map[string]string{"rpc.system": "parley", "server.address": "c"}, attributes(all["pay client"].Attributes))
-			require.Equal(t, map[string]string{"rpc.system": "parley", "client.address": "b"}, attributes(all["pay server"].Attributes))
+			require.Equal(t, map[string]string{
+				"rpc.system": "parley", "rpc.system.name": "parley", "rpc.method": "pay", "error.type": "_OTHER", "server.address": "c",
+			}, attributes(all["pay client"].Attributes))
+			require.Equal(t, map[string]string{
+				"rpc.system": "parley", "rpc.system.name": "parley", "rpc.method": "pay", "error.type": "_OTHER", "client.address": "b",
+			}, attributes(all["pay server"].Attributes))
 		})
 	}
 }
@@ -182,7 +186,7 @@ func TestAttempts(t *testing.T) {
 
 	all := exporter.GetSpans()
 	require.Len(t, all, 4)
-	require.Equal(t, map[string]string{"server.address": called[0]}, attributes(all[0].Attributes))
+	require.Equal(t, map[string]string{"server.address": called[0], "error.type": "_OTHER"}, attributes(all[0].Attributes))
 	require.Equal(t, "connection lost", all[0].Status.Description)
 	require.Equal(t, map[string]string{"server.address": called[1]}, attributes(all[1].Attributes))
 	require.Equal(t, codes.Unset, all[1].Status.Code)

@@ -16,18 +16,18 @@ import (
 // continues the trace with the TracerProvider that was given to otel.SetTracerProvider.
 //
 // The propagator given to otel.SetTextMapPropagator encodes the trace. The default is the
-// traceparent of the W3C. Baggage that does not fit into transport.MaxMetadata is left out.
+// traceparent of the W3C. If the metadata would exceed transport.MaxMetadata, the call leaves out the
+// baggage, or the whole trace.
 func Transport(t transport.Transport) transport.Transport {
 	return transport.Intercept(t, transport.Interceptors{Call: traceCall, Serve: traceServe})
 }
 
 func traceCall(ctx context.Context, node, service string, request []byte, next transport.CallFunc) (response []byte, err error) {
 	if !trace.SpanContextFromContext(ctx).IsValid() {
-		return next(ctx, node, service, request)
+		return next(inject(ctx), node, service, request) // there can be baggage
 	}
-	ctx, span := start(ctx, service, trace.SpanKindClient, attribute.String("rpc.system", "parley"), attribute.String("server.address", node))
-	defer func() { end(ctx, span, err) }()
-	return next(inject(ctx), node, service, request)
+	ctx, span := start(ctx, service, trace.SpanKindClient, rpcAttributes("server", node, service)...)
+	return run(ctx, span, func() ([]byte, error) { return next(inject(ctx), node, service, request) })
 }
 
 func traceServe(ctx context.Context, node, service string, request []byte, next transport.CallFunc) (response []byte, err error) {
@@ -35,23 +35,33 @@ func traceServe(ctx context.Context, node, service string, request []byte, next 
 	if !trace.SpanContextFromContext(ctx).IsValid() {
 		return next(ctx, node, service, request)
 	}
-	ctx, span := otel.Tracer(scope).Start(ctx, service, trace.WithSpanKind(trace.SpanKindServer),
-		trace.WithAttributes(attribute.String("rpc.system", "parley"), attribute.String("client.address", node)))
-	defer func() { end(ctx, span, err) }()
-	return next(ctx, node, service, request)
+	ctx, span := otel.Tracer(scope).Start(ctx, validText(service), trace.WithSpanKind(trace.SpanKindServer),
+		trace.WithAttributes(rpcAttributes("client", node, service)...))
+	return run(ctx, span, func() ([]byte, error) { return next(ctx, node, service, request) })
 }
 
-// inject adds the trace to the metadata of a call.
+// rpcAttributes describes a call. side is the role of the other node.
+func rpcAttributes(side, node, service string) []attribute.KeyValue {
+	return append(addressAttributes(side, node),
+		attribute.String("rpc.system.name", "parley"),
+		attribute.String("rpc.system", "parley"), // the name in older conventions
+		attribute.String("rpc.method", validText(service)),
+	)
+}
+
+// inject adds as much of the trace as fits to the metadata of a call.
 func inject(ctx context.Context) context.Context {
-	values := propagation.MapCarrier{}
-	propagator().Inject(ctx, values)
-	with := transport.WithMetadata(ctx, transport.Metadata(values))
-	if transport.CheckMetadata(transport.OutgoingMetadata(with)) == nil {
-		return with
+	for _, p := range []propagation.TextMapPropagator{propagator(), propagation.TraceContext{}} {
+		values := propagation.MapCarrier{}
+		if p.Inject(ctx, values); len(values) == 0 {
+			break
+		}
+		with := transport.WithMetadata(ctx, transport.Metadata(values))
+		if transport.CheckMetadata(transport.OutgoingMetadata(with)) == nil {
+			return with
+		}
 	}
-	values = propagation.MapCarrier{}
-	propagation.TraceContext{}.Inject(ctx, values) // without baggage
-	return transport.WithMetadata(ctx, transport.Metadata(values))
+	return ctx
 }
 
 // propagator returns the propagator of the program, or that of the W3C if the program has not set one.
