@@ -27,11 +27,12 @@
 //   - [Node.Barrier] makes the next read from the local state machine linearizable.
 //     Without it, a read can return old data.
 //   - [Node.Reconfigure] adds and removes nodes. [Node.TransferLeadership] makes another
-//     node the leader. Call it before Close, so that the group always has a leader.
+//     node the leader. [Node.Shutdown] stops a node without failing commands.
 //   - [Node.Ready] waits until a new node has caught up, and [Node.Leaders] reports every
 //     new leader.
 //   - [Connect] returns a [Client], which proposes and reads from outside of the group.
 //   - [Host] runs many groups on the same nodes, for example one for each shard.
+//   - A [DurableStateMachine] keeps its state on disk, and restarts without a replay.
 //
 // # Guarantees
 //
@@ -42,7 +43,7 @@
 //   - The queues of a node have limits, which are in [Config]. If a limit is reached,
 //     Propose returns [ErrOverloaded] at once.
 //   - A node whose Storage or StateMachine fails stops, and gives the leadership away.
-//     The cause is in its [Status].
+//     If one of them hangs, the node warns and also gives it away. The cause is in its [Status].
 //
 // # What to know
 //

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	maxBody       = 64 << 10 // of several messages of one group; a slow link delivers no part of a body early
-	maxOutboxBody = 32 << 10 // of heartbeats of many groups
+	maxBody       = 2 * maxAppendBytes // of messages of one group
+	maxOutboxBody = 32 << 10           // of heartbeats of many groups
 )
 
 // An encodeBuffer holds an encoded body.
@@ -50,18 +50,20 @@ func (h *Host) send(n *Node, out *outbox) {
 	}
 	clear(messages)
 	n.core.Messages = messages[:0]
-	if cap(buffer.body) > 4*maxAppendBytes {
+	if cap(buffer.body) > 2*maxBody {
 		buffer.body = nil
 	}
 }
 
 // messagesInNextBody returns how many of the messages go into the next body: those to the same
-// node, up to maxBody bytes, but at least one.
+// node, up to maxBody bytes, but at least one. Entries for a follower that catches up begin a new
+// body, because a slow link delivers no part of a large body early.
 func messagesInNextBody(messages []core.Message) int {
 	size := 0
 	for i := range messages {
 		size += core.SizeOf(messages[i].Entries)
-		if i > 0 && (messages[i].To != messages[0].To || size > maxBody) {
+		catchUp := len(messages[i].Entries) > 0 && messages[i].Index < messages[i].Commit
+		if i > 0 && (messages[i].To != messages[0].To || size > maxBody || catchUp) {
 			return i
 		}
 	}

@@ -81,6 +81,7 @@ func (n *Node) takeSnapshot() {
 func (n *Node) writeSnapshot(info SnapshotInfo, table []byte, write func(io.Writer) error) error {
 	w, err := n.config.Storage.CreateSnapshot(info)
 	if err != nil {
+		_ = write(failedWriter{err}) // so that it releases what Snapshot has acquired
 		return err
 	}
 	defer func() { _ = w.Abort() }() // does nothing after Commit
@@ -101,6 +102,10 @@ func (n *Node) writeSnapshot(info SnapshotInfo, table []byte, write func(io.Writ
 	n.applier.snapshotSize.Store(out.written)
 	return w.Commit()
 }
+
+type failedWriter struct{ err error }
+
+func (f failedWriter) Write([]byte) (int, error) { return 0, f.err }
 
 // An interruptibleWriter returns ErrClosed once the node closes, so that Close does not wait for
 // a large snapshot.

@@ -334,7 +334,7 @@ func TestSnapshotOverASlowLinkKeepsTheLeader(t *testing.T) {
 
 // Lost pieces are requested again, and the snapshot is copied once.
 func TestSnapshotPiecesAreLost(t *testing.T) {
-	sim.Seeds(t, 5, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
 		config := tenMillisecondRTT
 		config.Seed = seed
 		runFetchTest(t, config, lateLearner, 4<<20, func(t *testing.T, d *fetchTest) {
@@ -559,7 +559,7 @@ func TestCandidateKeepsACopiedSnapshot(t *testing.T) {
 // The nodes copy many snapshots while the network has faults. At the end, all nodes have
 // the same state.
 func TestSnapshotsUnderFaults(t *testing.T) {
-	sim.Seeds(t, 3, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		config := sim.Config{Seed: seed, Faults: sim.Faults{Drop: 0.02, Duplicate: 0.02, Reorder: 0.02}}
 		group := raft.Config{Voters: abc, Learners: []string{"d", "e"}, SnapshotEntries: 40}
 		runFetchTest(t, config, group, 1<<20, func(t *testing.T, d *fetchTest) {

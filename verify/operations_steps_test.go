@@ -3,6 +3,7 @@ package verify
 import (
 	"context"
 	"errors"
+	"fmt"
 	"os"
 	"slices"
 
@@ -26,16 +27,26 @@ func startNode(dir string, config raft.Config) (*raft.Node, *wal.Log, error) {
 }
 
 func stopNode(ctx context.Context, node *raft.Node, log *wal.Log) error {
-	_ = node.TransferLeadership(ctx, "") // if it fails, the other nodes elect a leader
-	return errors.Join(node.Close(), log.Close())
+	return errors.Join(node.Shutdown(ctx), log.Close())
 }
 
-func addVoter(ctx context.Context, node *raft.Node, name string) error {
+func addLearner(ctx context.Context, node *raft.Node, name string) error {
 	if err := node.Barrier(ctx); err != nil { // to read the latest membership
 		return err
 	}
 	m := node.Status().Membership
-	m.Voters = append(m.Voters, name)
+	m.Learners = append(m.Learners, name)
+	return node.Reconfigure(ctx, m)
+}
+
+func becomeVoter(ctx context.Context, node *raft.Node) error {
+	if err := errors.Join(node.Ready(ctx), node.Barrier(ctx)); err != nil {
+		return err
+	}
+	status := node.Status()
+	m := status.Membership
+	m.Learners = slices.DeleteFunc(m.Learners, func(l string) bool { return l == status.Node })
+	m.Voters = append(m.Voters, status.Node)
 	return node.Reconfigure(ctx, m)
 }
 
@@ -44,6 +55,9 @@ func removeVoter(ctx context.Context, node *raft.Node, name string) error {
 		return err
 	}
 	m := node.Status().Membership
+	if !m.IsVoter(name) {
+		return fmt.Errorf("%q is not among the voters %q", name, m.Voters)
+	}
 	m.Voters = slices.DeleteFunc(m.Voters, func(v string) bool { return v == name })
 	return node.Reconfigure(ctx, m)
 }
@@ -69,4 +83,22 @@ func recoverNode(dir, name string) (last uint64, err error) {
 	}
 	last, err = raft.Recover(log, raft.Membership{Voters: []string{name}})
 	return last, errors.Join(err, log.Close())
+}
+
+func replicaLag(primary *raft.Node) map[string]uint64 {
+	status, lag := primary.Status(), map[string]uint64{}
+	for _, replica := range status.Peers {
+		lag[replica.Node] = status.Commit - min(replica.Match, status.Commit)
+	}
+	return lag
+}
+
+func promoteReplica(ctx context.Context, primary *raft.Node, name string) error {
+	m := primary.Status().Membership
+	i := slices.Index(m.Learners, name)
+	if i < 0 {
+		return fmt.Errorf("%q is not among the replicas %q", name, m.Learners)
+	}
+	m.Voters[0], m.Learners[i] = name, m.Voters[0]
+	return primary.Reconfigure(ctx, m)
 }

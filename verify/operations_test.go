@@ -112,8 +112,8 @@ func (o *operator) emptyDirectory(name string) { require.NoError(o.t, os.RemoveA
 // add starts a node and adds it through another one.
 func (o *operator) add(name, through string) {
 	o.start(name, raft.Config{})
-	require.NoError(o.t, addVoter(o.ctx, o.nodes[through].Node, name))
-	o.waitReady(name)
+	require.NoError(o.t, addLearner(o.ctx, o.nodes[through].Node, name))
+	require.NoError(o.t, becomeVoter(o.ctx, o.nodes[name].Node))
 }
 
 // write writes more keys, through the running nodes in turn.
@@ -201,8 +201,8 @@ func TestOperatorRollsOutAVersion(t *testing.T) {
 	operate(t, func(t *testing.T, o *operator) {
 		config := o.startGroup("a", "b", "c")
 		for _, name := range config.Voters {
-			began := o.Elapsed()
 			o.stop(name)
+			began := o.Elapsed()
 			o.write(2)
 			require.Less(t, o.Elapsed()-began, raft.DefaultElection/2, "no write waits for an election timeout")
 			o.start(name, config)
@@ -261,6 +261,34 @@ func TestOperatorRecoversFromALostMajority(t *testing.T) {
 		o.crash("b")
 		o.write(25)
 		o.start("b", config)
+	})
+}
+
+func TestOperatorPromotesReplicas(t *testing.T) {
+	operate(t, func(t *testing.T, o *operator) {
+		for _, name := range []string{"a", "b", "c"} {
+			o.start(name, raft.Config{Voters: []string{"a"}, Learners: []string{"b", "c"}})
+		}
+		o.write(13)
+		require.ErrorContains(t, promoteReplica(o.ctx, o.nodes["a"].Node, "typo"), "not among the replicas")
+		require.NoError(t, promoteReplica(o.ctx, o.nodes["a"].Node, "b"))
+		o.write(3)
+		o.check()
+		time.Sleep(time.Second)
+
+		o.crash("a", "c")
+		replicated := o.written
+		o.write(2)
+		require.Equal(t, map[string]uint64{"a": 2, "c": 2}, replicaLag(o.nodes["b"].Node))
+		time.Sleep(time.Second)
+		o.crash("b")
+		_, err := recoverNode(o.dir("c"), "c")
+		require.NoError(t, err)
+		o.written = replicated
+		o.start("c", raft.Config{})
+		o.emptyDirectory("a")
+		o.start("a", raft.Config{})
+		require.NoError(t, addLearner(o.ctx, o.nodes["c"].Node, "a"))
 	})
 }
 

@@ -1,0 +1,116 @@
+package raft_test
+
+import (
+	"bytes"
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+func TestShutdownFailsNoCommand(t *testing.T) {
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
+		runLoaded(t, sim.Config{Seed: seed}, func(t *testing.T, g *loadedGroup) {
+			g.config.Learners = []string{"d"}
+			g.configure = func(_ string, s *slowNode) { s.apply.takes, s.save.takes = 20*time.Millisecond, 3*time.Millisecond }
+			g.startGroup()
+			g.repeat(7*time.Millisecond, 1, g.client.Propose)
+			g.repeat(11*time.Millisecond, 1, g.nodes["d"].node.Propose)
+			for _, choose := range []func() string{g.leader, g.follower, g.leader} {
+				name, local := choose(), make(chan error)
+				n := g.nodes[name].node
+				go func() {
+					var err error
+					for err == nil {
+						_, err = n.Propose(g.ctx, nil)
+					}
+					local <- err
+				}()
+				time.Sleep(50 * time.Millisecond)
+				g.shutDown(name)
+				err := <-local
+				require.ErrorIs(t, err, raft.ErrClosed)
+				require.ErrorIs(t, err, raft.ErrDropped, "only a command that began too late fails")
+				g.requireWrites(raft.DefaultElection / 2)
+				require.NoError(t, g.start(name).node.Ready(g.ctx))
+			}
+			g.requireNoFailureSince(0)
+		})
+	})
+}
+
+func TestShutdownWithoutAMajorityEndsWithItsContext(t *testing.T) {
+	runLoaded(t, noFaults, func(t *testing.T, g *loadedGroup) {
+		g.startGroup()
+		n := g.nodes[g.leader()].node
+		g.shutDown(g.follower())
+		g.shutDown(g.follower())
+		g.callers.Go(func() { _, _ = n.Propose(g.ctx, nil) })
+		g.Wait()
+		err := n.Shutdown(g.within(10 * time.Second))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.ErrorContains(t, err, "voters do not answer")
+		require.ErrorIs(t, n.Ready(g.ctx), raft.ErrClosed)
+	})
+}
+
+func TestShutdownOfAHostSpreadsItsLeaders(t *testing.T) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t, hosts := w.T(), map[string]*raft.Host{}
+		for _, name := range abc {
+			hosts[name] = startGroups(w, name, 60, 0, raft.Config{Voters: abc})
+			defer hosts[name].Close()
+		}
+		time.Sleep(3 * time.Second)
+		for n := range hosts["a"].Nodes() {
+			require.NoError(t, n.TransferLeadership(t.Context(), "a"))
+		}
+		time.Sleep(time.Second)
+		require.NoError(t, hosts["a"].Shutdown(t.Context()))
+		time.Sleep(raft.DefaultHeartbeat)
+		leaders := map[string]int{}
+		for n := range hosts["b"].Nodes() {
+			leaders[n.Status().Leader]++
+		}
+		require.Equal(t, 60, leaders["b"]+leaders["c"])
+		require.InDelta(t, 30, leaders["b"], 12)
+	})
+}
+
+func TestStalledLeaderWarnsAndHandsOver(t *testing.T) {
+	for _, part := range []string{"storage", "state machine"} {
+		var logged bytes.Buffer
+		runLoaded(t, noFaults, func(t *testing.T, g *loadedGroup) {
+			g.config.Logger = logTo(&logged)
+			g.startGroup()
+			old := g.leader()
+			g.nodes[old].save.hangs.Store(part == "storage")
+			g.nodes[old].apply.hangs.Store(part != "storage")
+			g.repeat(300*time.Millisecond, 1, g.client.Propose)
+			time.Sleep(5 * time.Second)
+			require.NotEqual(t, old, g.leader())
+			require.Contains(t, g.nodes[old].node.Status().BehindReason, part)
+			g.requireWrites(time.Second)
+		})
+		require.Contains(t, logged.String(), "the node is stalled")
+	}
+}
+
+func TestWorkThatIsSlowEverywhereSucceedsAndKeepsTheLeader(t *testing.T) {
+	runLoaded(t, noFaults, func(t *testing.T, g *loadedGroup) {
+		g.configure = func(_ string, s *slowNode) { s.apply.takes = 10 * time.Second }
+		g.startGroup()
+		term := g.nodes["a"].node.Status().Term
+		session, err := g.client.NewSession(g.ctx)
+		require.NoError(t, err)
+		_, err = session.Propose(g.within(time.Minute), nil)
+		require.NoError(t, err)
+		_, err = g.client.Query(g.within(time.Minute), nil)
+		require.NoError(t, err)
+		require.Equal(t, term, g.nodes["a"].node.Status().Term)
+	})
+}
