@@ -5,7 +5,7 @@ import (
 	"errors"
 	"iter"
 
-	"github.com/parley-go/parley/pubsub/internal/group"
+	"github.com/parley-go/parley/pubsub/internal/consumer"
 	"github.com/parley-go/parley/pubsub/internal/store"
 )
 
@@ -21,9 +21,9 @@ var (
 
 	// ErrLeaseLost is the [context.Cause] of a handler's context if the lease could not
 	// be renewed in time, or if the handler has run for Group.MaxRun.
-	ErrLeaseLost = errors.New(group.LeaseLost)
+	ErrLeaseLost = consumer.ErrLeaseLost
 
-	// ErrCorrupt means that a file of a Log is damaged. The text names the file.
+	// ErrCorrupt means that a file of a Log is damaged. The text names the file. See [RepairLog].
 	ErrCorrupt = store.ErrCorrupt
 
 	// ErrNewerFormat means that a newer version of this package wrote a file or a request.
@@ -48,13 +48,14 @@ type Broker interface {
 	// order does not matter. Append copies value. [CheckMessage] lists the limits.
 	//
 	// The message is not stored after ErrInvalid and ErrFull, or if ctx had ended before
-	// the call. After other errors it may be stored or not.
+	// the call. After other errors it may be stored or not. With an [ID] among the headers, the
+	// call is safe to repeat. [DeliverAt] delays the message.
 	Append(ctx context.Context, topic, key string, value []byte, headers ...Header) (Offset, error)
 
 	// Read yields the messages of a topic in order, from a position up to the last message
 	// that existed when the loop began. It does not affect groups, and a slow loop delays
 	// nothing else. Read never skips a message. If retention has deleted the next one, the
-	// error is ErrDeleted.
+	// error is ErrDeleted. Only messages that [RepairLog] has reported as lost are left out.
 	Read(ctx context.Context, topic string, from Position) iter.Seq2[Message, error]
 
 	// Follow is like Read, but then waits for new messages until ctx ends.
@@ -69,7 +70,7 @@ type Broker interface {
 	// ends, no more handlers start, and the contexts of the running ones end after Group.Grace.
 	// Consume waits for the handlers and stores their results before it returns. If a handler
 	// returns an error that is not permanent after its context has ended in this way, the message
-	// is available to other consumers at once. Log and Client do not count that delivery, even if
+	// is available to other consumers at once. That delivery does not count, even if
 	// it was the last.
 	Consume(ctx context.Context, topic string, group Group, handle Handler) error
 
@@ -134,5 +135,5 @@ type Topic struct {
 	Next   Offset   // the offset that the next message gets
 	Bytes  int64    // the size that counts for LogConfig.MaxBytes
 	Groups []string // sorted
-	Damage string   // why a Log could not open the topic or one of its groups; usually empty
+	Damage string   // damage that OpenLog has found in the topic or one of its groups; usually empty
 }

@@ -2,12 +2,16 @@ package pubsub
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
+	"slices"
 	"strings"
 	"unicode"
 
 	"github.com/parley-go/parley/internal/disk"
+	"github.com/parley-go/parley/pubsub/internal/store"
 )
 
 // The directory of a Log looks like this:
@@ -19,11 +23,14 @@ import (
 //	orders.messages/billing.journal/0000000000000001.wal
 //	orders.messages/billing.dead/0000000000000001.wal
 //
-// A topic or group exists if and only if its marker does, which is an empty file. The marker is
-// created last and deleted first, so a crash cannot leave half a group.
+// The marker of a topic or group is an empty file. It is created last, and says that the other
+// files must exist. A deletion begins by renaming the marker to a tombstone, such as
+// orders.topic-deleted. Only a tombstone allows the log to delete the other files. If they have
+// neither, the log opens them, because a backup may have left out the empty files.
 const (
 	topicMarker = ".topic"
 	groupMarker = ".group"
+	tombstone   = "-deleted" // follows the extension of the marker
 
 	messagesDir    = ".messages"
 	journalDir     = ".journal"
@@ -43,36 +50,183 @@ func pathOf(dir, name, extension string) string {
 	return filepath.Join(dir, escaped.String()+extension)
 }
 
-// forEachMarker calls open with the name of each topic or group in a directory.
-func forEachMarker(fsys disk.FS, dir, extension string, open func(name string) error) error {
-	files, err := fsys.List(dir)
+// A directory has the topics of a log, or the groups of a topic.
+type directory struct {
+	fsys   disk.Tree
+	path   string
+	marker string   // the extension of markers
+	stores []string // the extensions of the directories that belong to a marker
+}
+
+func topicsIn(fsys disk.Tree, path string) directory {
+	return directory{fsys, path, topicMarker, []string{messagesDir}}
+}
+
+// groupsOf returns the directory of one of the topics in d.
+func (d directory) groupsOf(topic string) directory {
+	return directory{d.fsys, d.pathOf(topic, messagesDir), groupMarker, []string{journalDir, deadLettersDir}}
+}
+
+func (d directory) pathOf(name, extension string) string { return pathOf(d.path, name, extension) }
+
+// names returns the sorted names of all topics or groups of which there are any files.
+func (d directory) names() (names []string, err error) {
+	files, err := d.fsys.List(d.path)
 	if err != nil {
-		return err
+		return nil, ignoreNotExist(err)
 	}
-	for _, file := range files {
-		if name, ok := strings.CutSuffix(file, extension); ok {
-			if err := open(strings.ReplaceAll(name, "+", "")); err != nil {
-				return err
+	dirs, err := d.fsys.ListDirs(d.path)
+	if err != nil {
+		return nil, err
+	}
+	add := func(entries []string, extensions ...string) {
+		for _, entry := range entries {
+			extension := filepath.Ext(entry)
+			name := strings.ReplaceAll(strings.TrimSuffix(entry, extension), "+", "")
+			if slices.Contains(extensions, extension) && CheckName("file", name) == nil && pathOf("", name, extension) == entry {
+				names = append(names, name)
 			}
 		}
 	}
-	return fsys.SyncDir(dir) // the previous process may have ended before it synced a marker
+	add(files, d.marker, d.marker+tombstone)
+	add(dirs, d.stores...)
+	slices.Sort(names)
+	return slices.Compact(names), nil
 }
 
-func createMarker(fsys disk.FS, path string) error {
-	f, err := fsys.Create(path)
+// A presence is what the files say about a topic or group.
+type presence uint8
+
+const (
+	absent   presence = iota // there are at most the empty files of an incomplete creation
+	deleted                  // a deletion has begun
+	unmarked                 // there is data without a marker
+	marked
+)
+
+func (d directory) presenceOf(name string) (presence, error) {
+	if found, err := fileExists(d.fsys, d.pathOf(name, d.marker)); found || err != nil {
+		return marked, err
+	}
+	if found, err := fileExists(d.fsys, d.pathOf(name, d.marker+tombstone)); found || err != nil {
+		return deleted, err
+	}
+	for _, extension := range d.stores {
+		if unused, err := store.IsUnused(store.Config{FS: d.fsys, Dir: d.pathOf(name, extension)}); !unused || err != nil {
+			return unmarked, err
+		}
+	}
+	return absent, nil
+}
+
+// prepare reports whether a topic or group exists. It completes a deletion, or restores a marker.
+func (d directory) prepare(name string) (exists bool, err error) {
+	switch p, err := d.presenceOf(name); {
+	case err != nil || p == absent:
+		return false, err
+	case p == deleted:
+		return false, d.deleteFiles(name)
+	case p == unmarked:
+		return true, d.createMarker(name)
+	}
+	// A tombstone beside a marker is from before a backup was restored.
+	return true, ignoreNotExist(d.fsys.Remove(d.pathOf(name, d.marker+tombstone)))
+}
+
+// openAll calls open for each topic or group that exists.
+func (d directory) openAll(open func(name string) error) error {
+	names, err := d.names()
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		exists, err := d.prepare(name)
+		if err == nil && exists {
+			err = open(name)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return d.fsys.SyncDir(d.path) // the previous process may have ended before it synced a marker
+}
+
+func (d directory) createMarker(name string) error {
+	f, err := d.fsys.Create(d.pathOf(name, d.marker))
 	if err == nil {
 		err = f.Close()
 	}
 	if err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	return fsys.SyncDir(filepath.Dir(path))
+	return d.fsys.SyncDir(d.path)
 }
 
-func deleteMarker(fsys disk.FS, path string) error {
-	if err := fsys.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+// delete deletes a topic or group that is closed. It can be called again after an error.
+func (d directory) delete(name string) error {
+	marker := d.pathOf(name, d.marker)
+	if err := ignoreNotExist(d.fsys.Rename(marker, marker+tombstone)); err != nil {
 		return err
 	}
-	return fsys.SyncDir(filepath.Dir(path))
+	return d.deleteFiles(name)
+}
+
+// deleteFiles deletes a topic or group that has a tombstone, and then the tombstone.
+func (d directory) deleteFiles(name string) error {
+	if err := d.fsys.SyncDir(d.path); err != nil {
+		return err
+	}
+	if d.marker == topicMarker {
+		if err := d.groupsOf(name).deleteAll(); err != nil {
+			return err
+		}
+	}
+	for _, extension := range d.stores {
+		if err := store.Delete(d.fsys, d.pathOf(name, extension)); err != nil {
+			return err
+		}
+	}
+	if err := ignoreNotExist(d.fsys.Remove(d.pathOf(name, d.marker+tombstone))); err != nil {
+		return err
+	}
+	return d.fsys.SyncDir(d.path)
+}
+
+func (d directory) deleteAll() error {
+	names, err := d.names()
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if err := d.delete(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// lockDirectory keeps other Logs and repairs out of the directory of a log.
+func lockDirectory(fsys disk.FS, dir string) (io.Closer, error) {
+	lock, err := fsys.Lock(filepath.Join(dir, "lock"))
+	if errors.Is(err, disk.ErrLocked) {
+		return nil, fmt.Errorf("%w: another Log has opened %s", ErrLocked, dir)
+	} else if err != nil {
+		return nil, fmt.Errorf("pubsub: %w", err)
+	}
+	return lock, nil
+}
+
+func fileExists(fsys disk.FS, path string) (bool, error) {
+	f, err := fsys.Open(path)
+	if err != nil {
+		return false, ignoreNotExist(err)
+	}
+	return true, f.Close()
+}
+
+func ignoreNotExist(err error) error {
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
 }

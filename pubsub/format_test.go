@@ -62,26 +62,29 @@ func TestFilesOfVersion1StayReadable(t *testing.T) {
 
 func sampleRequests() []*request {
 	requests := []*request{
-		{op: opAppend, topic: "t", body: (&body{"k", []Header{{"a", "b"}}, []byte("v")}).encode()},
-		{op: opRead, topic: "t", from: position{time: 2}, wait: 3, groupID: 4},
-		{op: opLease, topic: "t", group: "g", room: 2, window: 3, lease: group.Request{
+		{version: 1, op: opAppend, topic: "t", body: (&body{"k", []Header{{"a", "b"}}, []byte("v")}).encode()},
+		{version: 1, op: opRead, topic: "t", from: position{time: 2}, wait: 3, groupID: 4},
+		{version: 1, op: opLease, topic: "t", group: "g", room: 2, window: 3, lease: group.Request{
 			Consumer: 4, Number: 5, Lease: 1e9, MaxDeliveries: 6,
 			Reports: []group.Report{{LeaseID: group.LeaseID{Offset: 2, Request: 5}, Outcome: group.Retry, Delay: 9, Reason: "r"}},
 		}},
 	}
 	for _, op := range []operation{opStatus, opDeadLetters, opRedeliver, opDiscard, opDeleteGroup} {
-		requests = append(requests, &request{op: op, topic: "t", group: "g", from: position{offset: 1}})
+		requests = append(requests, &request{version: 1, op: op, topic: "t", group: "g", from: position{offset: 1}})
 	}
 	return requests
 }
 
 func sampleResponses() []response {
 	responses := []response{
-		{groupID: 1, offset: 2, end: 3, entries: []store.Entry{{Offset: 4, Time: 5, Data: []byte{0, 0, 0}}}, deliveries: []int{6}, lost: []group.LeaseID{{Offset: 7, Request: 8}}},
+		{groupID: 1, offset: 2, end: 3, entries: []store.Entry{{Offset: 4, Time: 5, Data: []byte{0, 0, 0}}}, grants: []grant{{delivery: 6}}, lost: []group.LeaseID{{Offset: 7, Request: 8}}},
 		{status: &Status{1, 2, 3, 4, 5, 6, time.Unix(0, 7), 8, 9, true, false, "e", 0, "", 0}},
 	}
 	for _, err := range wireErrors {
 		responses = append(responses, errorResponse(err))
+	}
+	for i := range responses {
+		responses[i].version = 1
 	}
 	return responses
 }
@@ -90,15 +93,15 @@ func TestWireFormatIsFrozen(t *testing.T) {
 	var lines strings.Builder
 	for _, q := range sampleRequests() {
 		decoded := &request{}
-		require.NoError(t, decode(encode(q.fields), decoded.fields))
+		require.NoError(t, decoded.decode(q.encode()))
 		require.Equal(t, q, decoded)
-		fmt.Fprintf(&lines, "request %+q\n", encode(q.fields))
+		fmt.Fprintf(&lines, "request %+q\n", q.encode())
 	}
 	for _, r := range sampleResponses() {
 		var decoded response
-		require.NoError(t, decode(encode(r.fields), decoded.fields))
+		require.NoError(t, decoded.decode(r.encode()))
 		require.Equal(t, r, decoded)
-		fmt.Fprintf(&lines, "response %+q\n", encode(r.fields))
+		fmt.Fprintf(&lines, "response %+q\n", r.encode())
 	}
 	if *golden {
 		require.NoError(t, os.WriteFile("testdata/wire.txt", []byte(lines.String()), 0o644))
@@ -114,7 +117,7 @@ func TestNewerFormatIsNotCorrupt(t *testing.T) {
 		require.ErrorIs(t, err, ErrNewerFormat)
 		f.add(1, "")
 		require.NoError(t, f.Close())
-		header, _ := segment.Header{Number: 1, Info: []byte{2}}.Encode("PARLEYPS")
+		header, _ := segment.Header{Number: 1, Info: []byte{3}}.Encode("PARLEYPS")
 		f.disk.WriteFile(messageFile(1), header)
 		require.ErrorIs(t, f.reopen(), ErrNewerFormat)
 	})
@@ -123,20 +126,20 @@ func TestNewerFormatIsNotCorrupt(t *testing.T) {
 // No data may cause a panic, and no request may leave a log that cannot be opened and read.
 func FuzzWire(f *testing.F) {
 	for _, q := range sampleRequests() {
-		f.Add(encode(q.fields))
+		f.Add(q.encode())
 	}
 	for _, r := range sampleResponses()[:3] {
-		f.Add(encode(r.fields))
+		f.Add(r.encode())
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var r response
-		if decode(data, r.fields) == nil && r.err() == nil {
+		if r.decode(data) == nil && r.err() == nil {
 			for _, entry := range r.entries {
 				_, _ = decodeMessage("t", entry, 0)
 				_, _ = new(endpoint).decodeDeadLetter("t", "g", 1, entry)
 			}
 		}
-		if q := new(request); decode(data, q.fields) != nil {
+		if q := new(request); q.decode(data) != nil {
 			return
 		}
 		withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {

@@ -6,11 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"time"
 
-	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/internal/validate"
+	"github.com/parley-go/parley/pubsub/internal/consumer"
+	"github.com/parley-go/parley/pubsub/internal/group"
 	"github.com/parley-go/parley/retry"
 )
 
@@ -20,11 +20,28 @@ import (
 //   - An error delivers the message again after Group.Backoff, or after the time given to
 //     [retry.After]. A panic counts as an error.
 //   - An error marked with [retry.Permanent] moves the message to the dead letters. So does
-//     any error in the last of Group.MaxDeliveries.
+//     an error in the last of Group.MaxDeliveries.
+//   - A rejection by a breaker, a bulkhead or a rate limit delivers the message again after
+//     Group.Backoff, and does not count as a delivery. An error is a rejection if it has a
+//     method Rejected() bool that returns true, unless it says that the call is invalid.
+//   - An error marked with [Postpone] does not count as a delivery either.
 //
 // ctx has the values of the context of Consume. It ends before the broker gives the
 // message to another handler. A result that arrives after that is ignored.
 type Handler func(ctx context.Context, m Message) error
+
+// Postpone marks the error of a Handler as a deliberate wait. The message is delivered again after
+// d, at least 10 ms, with the same Message.Delivery. So it can wait any number of times without
+// becoming a dead letter. Later messages of its key wait too. reason appears in Status.LastError,
+// and may be nil.
+func Postpone(reason error, d time.Duration) error {
+	if reason == nil {
+		reason = errPostponed
+	}
+	return consumer.Postpone(reason, d)
+}
+
+var errPostponed = errors.New("pubsub: postponed")
 
 // Group names a group and configures one of its consumers. Only Name is required. The
 // settings may change from one call of Consume to the next.
@@ -43,6 +60,9 @@ type Group struct {
 	// MaxDeliveries is how often a message is delivered before it becomes a dead letter.
 	// Deliveries count also if their lease is lost, for example in a crash. The default is
 	// 10. Use math.MaxInt to retry without end.
+	//
+	// After a lost lease, the last delivery of a message is the only one of its consumer. So with
+	// 2 or more, a message that kills the process makes no dead letters of those beside it.
 	MaxDeliveries int
 
 	// Backoff computes the wait after a failed delivery. The default doubles from 1 s to
@@ -59,13 +79,13 @@ type Group struct {
 	// longer renewed. The default is 10 min.
 	MaxRun time.Duration
 
-	// Window is how many unsettled messages the broker tracks for the group, up to
-	// 1,000,000. Later messages wait until there is room: see Status.WindowFull. The
-	// default is 10,000.
+	// Window is how many messages of the group may be leased or retrying, up to 1,000,000.
+	// Later messages wait until there is room: see Status.WindowFull. Messages that are
+	// delayed, postponed or behind another of their key do not count. The default is 10,000.
 	Window int
 
-	// Logger gets a warning for each failed delivery, and when the broker becomes
-	// unreachable. The default logs nothing.
+	// Logger gets a warning for each failed delivery and lost lease, and when the broker
+	// becomes unreachable. The default logs nothing.
 	Logger *slog.Logger
 
 	// Grace is how long running handlers may continue after the context of Consume has ended.
@@ -73,7 +93,7 @@ type Group struct {
 	Grace time.Duration
 }
 
-const maxConcurrent = 10_000
+const maxConcurrent = group.MaxReports
 
 // WithDefaults returns g with defaults in place of zero values, or an ErrInvalid.
 // Implementations of Broker call it.
@@ -112,46 +132,14 @@ func (g Group) check() error {
 
 // RetryDelay returns how long a message waits after a delivery has failed with err. If ok
 // is false, the message becomes a dead letter. Implementations of Broker call it on the
-// result of WithDefaults.
+// result of WithDefaults. It counts every delivery, also a rejected or postponed one.
 func (g Group) RetryDelay(delivery int, err error) (delay time.Duration, ok bool) {
-	if delivery >= g.MaxDeliveries {
-		return 0, false
-	}
-	// A Backoff needs the previous delay, which is not stored. So compute the recent delays again.
-	for n := max(delivery-16, 1); n <= delivery; n++ {
-		delay = max(g.Backoff.Delay(n, delay, rng.Uint64()), 0)
-	}
-	return retryDelayFor(err, delay)
+	return g.policy().RetryDelay(delivery, err)
 }
 
-func isPermanent(err error) bool {
-	_, again := retryDelayFor(err, 0)
-	return !again
+func (g Group) policy() consumer.Policy {
+	return consumer.Policy{MaxDeliveries: g.MaxDeliveries, Backoff: g.Backoff}
 }
-
-// retryDelayFor returns how long package retry would wait after an error, given a back-off. It
-// begins a retry and cancels it, so that errors mean the same in both packages.
-func retryDelayFor(err error, backoff time.Duration) (wait time.Duration, again bool) {
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	_ = retry.Run(ctx, retry.Policy{
-		Backoff:       retry.Constant(backoff),
-		MaxRetryAfter: math.MaxInt64,
-		Retryable:     func(error) bool { return true },
-		OnRetry: func(_ context.Context, _ int, _ error, d time.Duration) {
-			wait, again = d, true
-			cancel()
-		},
-	}, func(context.Context) error { return handlerError{err} })
-	return wait, again
-}
-
-// A handlerError makes a rejection by a breaker look like an ordinary error. Package retry
-// stops at an open breaker, but a message can wait until the breaker closes.
-type handlerError struct{ error }
-
-func (e handlerError) Unwrap() error { return e.error }
-func (handlerError) Rejected() bool  { return false }
 
 // A DeadLetter is a message that a group has given up on. It is kept until Redeliver or
 // Discard is called, even if retention deletes the message from the topic.
@@ -172,9 +160,9 @@ type DeadLetter struct {
 type Status struct {
 	Waiting     int // messages that wait for a consumer, or for an earlier message of their key
 	Leased      int // messages that handlers are working on
-	Retrying    int // messages that have failed and wait for the end of their back-off
+	Retrying    int // messages that wait for the end of a back-off, or are postponed
 	DeadLetters int // messages that the group has given up on
-	Dropped     int // messages that retention has deleted before they were settled, in total
+	Dropped     int // messages that retention or damage has removed before they were settled, in total
 
 	Oldest     Offset    // the lowest unsettled offset, or 0 if all messages are settled
 	OldestTime time.Time // the Time of that message

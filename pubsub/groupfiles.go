@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"github.com/parley-go/parley/internal/rng"
@@ -14,9 +15,13 @@ import (
 // A storedGroup is the state of a group together with its files. It has no goroutine for its
 // timers, because each request first ends the leases and back-offs that are due.
 type storedGroup struct {
-	topic *topic
-	name  string
-	id    uint64
+	topic   *topic
+	name    string
+	id      uint64
+	failure error // why the group could not be opened; it has no state and no files then
+
+	watching chan struct{} // held by the one poll that new messages wake
+	ended    chan struct{} // closed by close
 
 	mu      sync.Mutex
 	state   *group.State
@@ -29,29 +34,28 @@ type storedGroup struct {
 	snapshotSize int64
 	letters      *store.Store
 
-	// The window grows at one offset while messages are delivered at another, so each has a cursor.
-	windowCursor, deliveryCursor, letterCursor store.Cursor
+	messageCursor, letterCursor store.Cursor
 }
 
 // maxGroupSegmentSize is the size of the files of a group, unless those of topics are smaller.
 const maxGroupSegmentSize = 1 << 20
 
 func (t *topic) groupStoreConfig(name, extension string) store.Config {
-	config := t.log.storeConfig(pathOf(t.dir, name, extension))
+	config := t.log.storeConfig(t.dir.pathOf(name, extension))
 	config.SegmentSize, config.PauseWhenFull = min(config.SegmentSize, maxGroupSegmentSize), extension == journalDir
 	return config
 }
 
 // newGroup returns a group without a state. open is store.Open or store.OpenOrCreate.
 func (t *topic) newGroup(name string, open func(store.Config) (*store.Store, error)) (g *storedGroup, err error) {
-	g = &storedGroup{topic: t, name: name, changed: make(chan struct{})}
+	g = &storedGroup{topic: t, name: name, changed: make(chan struct{}), watching: make(chan struct{}, 1), ended: make(chan struct{})}
 	if g.journal, err = open(t.groupStoreConfig(name, journalDir)); err != nil {
 		return nil, err
 	}
 	if g.letters, err = open(t.groupStoreConfig(name, deadLettersDir)); err != nil {
 		return nil, errors.Join(err, g.journal.Close())
 	}
-	g.windowCursor.Store, g.deliveryCursor.Store, g.letterCursor.Store = t.messages, t.messages, g.letters
+	g.messageCursor.Store, g.letterCursor.Store = t.messages, g.letters
 	return g, nil
 }
 
@@ -60,22 +64,23 @@ func (t *topic) createGroup(name string, from position) error {
 	if limit := t.log.config.MaxGroups; len(t.groups) >= limit {
 		return fmt.Errorf("%w: cannot create group %q: LogConfig.MaxGroups is %d", ErrFull, name, limit)
 	}
-	start, err := t.resolve(from)
+	start, err := t.startOf(from)
 	if err != nil {
 		return err
 	}
-	if err := t.deleteGroupFiles(name); err != nil { // a crash may have left some
+	if exists, err := t.dir.prepare(name); err != nil {
 		return err
+	} else if exists { // an earlier attempt has failed at the marker
+		return t.openGroup(name)
 	}
 	g, err := t.newGroup(name, store.OpenOrCreate)
 	if err != nil {
 		return err
 	}
-	first, end := t.messages.Bounds()
 	g.id = rng.Uint64() | 1
-	g.state = group.New(g.id, min(max(start, first), end))
+	g.state = group.New(g.id, start)
 	if err = g.writeSnapshot(); err == nil {
-		err = createMarker(t.log.fs, pathOf(t.dir, name, groupMarker))
+		err = t.dir.createMarker(name)
 	}
 	if err != nil {
 		return errors.Join(err, g.close())
@@ -84,26 +89,45 @@ func (t *topic) createGroup(name string, from position) error {
 	return nil
 }
 
-// openGroup adds a group whose files exist to the topic.
+// openGroup adds a group whose files exist to the topic. Damage in them stops only that group.
 func (t *topic) openGroup(name string) error {
 	g, err := t.newGroup(name, store.Open)
-	if err != nil {
+	if err == nil {
+		if err = g.restore(); err != nil {
+			err = errors.Join(err, g.close())
+		}
+	}
+	if errors.Is(err, ErrCorrupt) {
+		t.groups[name] = &storedGroup{topic: t, name: name, failure: withRepairAdvice(err), closed: true}
+		return nil
+	} else if err != nil {
 		return err
 	}
 	t.groups[name] = g // after an error, the caller closes the topic
+	// This stops the whole topic. Otherwise new messages would get offsets that count as settled.
+	if _, end := t.messages.Bounds(); g.state.Next() > end {
+		return fmt.Errorf("%w: %s ends before offset %d, which group %q has seen", ErrCorrupt, t.dir.path, end, name)
+	}
+	return nil
+}
+
+// restore reads the state, and checks that the files exist which it refers to.
+func (g *storedGroup) restore() (err error) {
 	if g.state, err = g.readJournal(); err != nil {
 		return err
 	}
 	g.id = g.state.ID()
-	first, end := t.messages.Bounds()
-	if g.state.Next() > end {
-		return fmt.Errorf("%w: %s ends before offset %d, which group %q has seen", ErrCorrupt, t.dir, end, name)
-	}
+	t := g.topic
 	if _, end := g.letters.Bounds(); g.state.LastLetter() >= end {
-		return fmt.Errorf("%w: %s ends before dead letter %d", ErrCorrupt, pathOf(t.dir, name, deadLettersDir), end)
+		return fmt.Errorf("%w: %s ends before dead letter %d", ErrCorrupt, t.dir.pathOf(g.name, deadLettersDir), end)
 	}
-	if dropped := g.state.DropBefore(first); dropped > 0 {
-		t.log.config.Logger.Warn("pubsub: files with unsettled messages are missing", "topic", t.name, "group", name, "messages", dropped)
+	first, _ := t.messages.Bounds()
+	switch dropped := g.state.DropBefore(first); {
+	case dropped == 0:
+	case t.log.config.DropUnsettled:
+		t.log.config.Logger.Warn("pubsub: files with unsettled messages are missing", "topic", t.name, "group", g.name, "messages", dropped)
+	default: // retention has not deleted the files, so they may come back
+		return fmt.Errorf("%w: %s begins at offset %d, but group %q has not settled %d earlier messages", ErrCorrupt, t.dir.path, first, g.name, dropped)
 	}
 	return nil
 }
@@ -112,26 +136,22 @@ func (t *topic) openGroup(name string) error {
 func (g *storedGroup) readJournal() (*group.State, error) {
 	var records [][]byte
 	cursor := store.Cursor{Store: g.journal}
-	for offset, end := g.journal.Bounds(); offset < end; offset++ {
-		entry, err := cursor.Get(offset)
+	for first, end := g.journal.Bounds(); end > first; end-- { // backwards, so that older damage does not matter
+		entry, err := cursor.Get(end - 1)
 		if err != nil {
 			return nil, err
 		}
 		records = append(records, entry.Data)
+		if group.IsSnapshot(entry.Data) {
+			break
+		}
 	}
+	slices.Reverse(records)
 	state, err := group.Restore(g.topic.log.now(), records)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, pathOf(g.topic.dir, g.name, journalDir), err)
+		return nil, fmt.Errorf("%w: %s: %w", ErrCorrupt, g.topic.dir.pathOf(g.name, journalDir), err)
 	}
 	return state, nil
-}
-
-func (t *topic) deleteGroupFiles(name string) error {
-	fs := t.log.fs
-	if err := deleteMarker(fs, pathOf(t.dir, name, groupMarker)); err != nil {
-		return err
-	}
-	return errors.Join(store.Delete(fs, pathOf(t.dir, name, journalDir)), store.Delete(fs, pathOf(t.dir, name, deadLettersDir)))
 }
 
 func (g *storedGroup) close() error {
@@ -142,6 +162,7 @@ func (g *storedGroup) close() error {
 	}
 	g.closed = true
 	close(g.changed)
+	close(g.ended)
 	return errors.Join(g.journal.Close(), g.letters.Close())
 }
 
@@ -197,50 +218,15 @@ func (g *storedGroup) writeSnapshot() error {
 	return g.journal.DeleteBefore(offset)
 }
 
-// storeDeadLetters copies the exhausted messages to the dead letters. A copy counts only when
-// the journal refers to it, so a crash cannot make two dead letters of one message.
-func (g *storedGroup) storeDeadLetters() (readErr error) {
-	exhausted := g.state.Exhausted()
-	var writes []store.Write
-	for _, m := range exhausted {
-		var entry store.Entry
-		if entry, readErr = g.readMessage(m); readErr != nil {
-			break
-		}
-		l := letter{entry, m.Deliveries, m.Reason}
-		writes = append(writes, g.letters.Add(context.Background(), encode(l.fields)))
-	}
-	for i, write := range writes {
-		number, err := write.Wait(context.Background())
-		if err != nil {
-			return err
-		}
-		g.state.AddLetter(exhausted[i].Offset, number)
-	}
-	return readErr
-}
-
-// deleteUnusedLetters deletes the files before the oldest dead letter that the group needs.
-func (g *storedGroup) deleteUnusedLetters() error {
-	before := g.state.FirstNeededLetter()
-	if !g.letters.HasFileBefore(before) {
-		return nil
-	}
-	if _, err := g.lastWrite.Wait(context.Background()); err != nil {
-		return err
-	}
-	return g.letters.DeleteBefore(before)
-}
-
 // readMessage returns a message of the window. The caller must not change its data.
 func (g *storedGroup) readMessage(m group.Message) (store.Entry, error) {
 	if m.Letter == 0 {
-		return g.deliveryCursor.Get(m.Offset)
+		return g.messageCursor.Get(m.Offset)
 	}
-	var l letter
 	entry, err := g.letterCursor.Get(m.Letter)
-	if err == nil {
-		err = decode(entry.Data, l.fields)
+	if err != nil {
+		return entry, err
 	}
+	l, err := decodeLetter(entry.Data)
 	return l.message, err
 }

@@ -7,10 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/parley-go/parley/pubsub/internal/group"
-	"github.com/parley-go/parley/pubsub/internal/store"
+	"github.com/parley-go/parley/pubsub/internal/reserved"
 )
 
 // maxScanBytes limits how much of a topic a group reads while it holds its lock.
@@ -26,10 +24,29 @@ func (g *storedGroup) handle(ctx context.Context, q *request) (response, error) 
 		err = g.updateAndSync(ctx, func(now int64) error { return g.status(now, &r) })
 	case opDeadLetters:
 		err = g.updateAndSync(ctx, func(int64) error { return g.listDeadLetters(q, &r) })
-	default:
-		err = g.updateAndSync(ctx, func(int64) error { return g.removeDeadLetter(q) })
+	case opRedeliverAll, opDiscardAll:
+		err = g.updateAndSync(ctx, func(int64) error { return g.removeDeadLetters(q, &r) })
+	case opRedeliver, opDiscard:
+		err = g.updateAndSync(ctx, func(int64) error {
+			_, err := g.removeDeadLetter(q.from.offset, q.op == opRedeliver)
+			return err
+		})
 	}
 	return r, err
+}
+
+// logLosses logs the leases that have expired. The caller holds no lock.
+func (g *storedGroup) logLosses() {
+	g.mu.Lock()
+	losses := g.state.Losses()
+	g.mu.Unlock()
+	for _, m := range losses {
+		text := "pubsub: lease expired"
+		if m.Reason != "" {
+			text = "pubsub: lease expired, giving up"
+		}
+		g.topic.log.config.Logger.Warn(text, "topic", g.topic.name, "group", g.name, "offset", m.Offset, "delivery", m.Deliveries)
+	}
 }
 
 // lease applies the reports of a consumer, and waits for messages for it. It returns messages
@@ -37,10 +54,9 @@ func (g *storedGroup) handle(ctx context.Context, q *request) (response, error) 
 // the same key after a later one.
 func (g *storedGroup) lease(ctx context.Context, q *request, r *response) error {
 	log := g.topic.log
-	deadline := log.now() + int64(q.wait)
+	p := &poll{group: g, deadline: log.now() + int64(q.wait)}
+	defer p.stopWatching()
 	for first := true; ; first = false {
-		var grown, changed <-chan struct{}
-		wakeAt := deadline
 		err := g.updateAndSync(ctx, func(now int64) error {
 			if first {
 				if !g.state.Admit(now, q.lease.Consumer) {
@@ -49,34 +65,34 @@ func (g *storedGroup) lease(ctx context.Context, q *request, r *response) error 
 				g.window, r.lost = q.window, g.state.Report(now, &q.lease)
 			}
 			if err := g.storeDeadLetters(); err != nil || !g.state.IsLatest(&q.lease) {
-				deadline = now
+				p.deadline = now
 				return err
 			}
-			if changed = g.changed; q.room == 0 {
-				return nil
-			}
-			grown, wakeAt = g.topic.messages.Grown(), min(deadline, g.state.Due())
-			return g.grant(now, q, r)
+			return p.grant(now, q, r)
 		})
-		if err != nil || len(r.entries) > 0 || log.now() >= deadline {
+		if err != nil || len(r.entries) > 0 || log.now() >= p.deadline {
 			return err
 		}
-		if err := log.wait(ctx, time.Duration(wakeAt-log.now()), grown, changed); err != nil {
+		if err := p.wait(ctx); err != nil {
 			return err
 		}
 	}
 }
 
 // grant leases the messages that are ready and fit into the response.
-func (g *storedGroup) grant(now int64, q *request, r *response) error {
+func (g *storedGroup) grant(now, wallClock int64, q *request, r *response) error {
 	limit := maxScanBytes
 	if q.lease.Remote {
 		limit = pageBytes
 	}
+	g.state.AdmitDue(wallClock, g.window)
 	for granted, scanned := 0, 0; len(r.entries) < q.room && granted < limit && scanned < maxScanBytes; {
-		m, ok := g.state.Peek()
+		m, ok := g.state.Peek(now, &q.lease)
 		if !ok {
-			size, err := g.extendWindow()
+			if g.state.Reserved(now, &q.lease) {
+				return nil
+			}
+			size, err := g.extendWindow(wallClock)
 			if scanned += size; size == 0 {
 				return r.errorIfEmpty(err)
 			}
@@ -86,17 +102,18 @@ func (g *storedGroup) grant(now int64, q *request, r *response) error {
 		if err != nil {
 			return r.errorIfEmpty(err)
 		}
-		granted += r.addCopy(entry)
-		r.deliveries = append(r.deliveries, g.state.Grant(now, &q.lease))
+		if entry.Lost() {
+			g.state.Drop(m.Offset)
+			continue
+		}
+		if !q.lease.Remote {
+			entry.Data = slices.Clone(entry.Data) // the handler may change it
+		}
+		granted += len(entry.Data) + entryOverhead
+		r.entries = append(r.entries, entry)
+		r.grants = append(r.grants, grant{g.state.Grant(now, &q.lease), m.Waits})
 	}
 	return nil
-}
-
-// addCopy adds a copy of an entry to the response, and returns its size.
-func (r *response) addCopy(entry store.Entry) int {
-	entry.Data = slices.Clone(entry.Data)
-	r.entries = append(r.entries, entry)
-	return len(entry.Data) + entryOverhead
 }
 
 // errorIfEmpty returns err if the response has no entries. Otherwise it returns nil,
@@ -108,49 +125,49 @@ func (r *response) errorIfEmpty(err error) error {
 	return err
 }
 
-// extendWindow takes the next message into the window and returns its size. The size is 0 if
-// there is no message or no room.
-func (g *storedGroup) extendWindow() (int, error) {
-	if _, end := g.topic.messages.Bounds(); g.state.Next() >= end || g.state.Len() >= g.window || g.deadLettersFull() {
+// extendWindow gives the next message of the topic to the group, and returns its size. The size
+// is 0 if there is no message or no room.
+func (g *storedGroup) extendWindow(wallClock int64) (int, error) {
+	if _, end := g.topic.messages.Bounds(); g.state.Next() >= end || !g.state.HasRoom(g.window) || g.deadLettersFull() {
+		if g.state.Len() == 0 {
+			g.messageCursor.Release()
+		}
 		return 0, nil
 	}
-	entry, err := g.windowCursor.Get(g.state.Next())
+	entry, err := g.messageCursor.Get(g.state.Next())
 	if err != nil {
 		return 0, err
 	}
-	key, err := keyHash(entry)
-	if err != nil {
-		return 0, err
+	if entry.Lost() {
+		g.state.SkipTo(entry.Offset+1, true)
+		return entryOverhead, nil
 	}
-	g.state.Add(key, entry.Time)
-	return len(entry.Data) + entryOverhead, nil
-}
-
-func (g *storedGroup) deadLettersFull() bool {
-	return len(g.state.Letters()) >= g.topic.log.config.MaxDeadLetters
-}
-
-// keyHash returns the hash of the key of a message, or 0 if it has none. A collision is
-// harmless, because it only makes two keys wait for each other.
-func keyHash(entry store.Entry) (uint64, error) {
 	b, err := decodeBody(entry.Data)
-	if b.key == "" {
+	if err != nil {
 		return 0, err
 	}
-	return xxhash.Sum64String(b.key) | 1, nil
+	if due := reserved.Due(b.header(reserved.DeliverAt)); due > wallClock {
+		g.state.Delay(b.keyHash(), due)
+	} else {
+		g.state.Add(b.keyHash(), entry.Time)
+	}
+	return len(entry.Data) + entryOverhead, nil
 }
 
 func (g *storedGroup) status(now int64, r *response) error {
 	_ = g.storeDeadLetters() // Consume returns this error; here the messages count as waiting
 	s := g.state.Status(now)
 	_, end := g.topic.messages.Bounds()
-	outside := end - g.state.Next() // the messages that have not entered the window
-	if s.Oldest.Offset == 0 && outside > 0 {
-		entry, err := g.windowCursor.Get(g.state.Next())
+	outside := end - g.state.Next() // the messages that the group has not reached
+	if outside > 0 && (s.Oldest.Offset == 0 || s.Oldest.Offset > g.state.Next()) {
+		s.Oldest = group.Message{Offset: g.state.Next()}
+	}
+	if s.Oldest.Offset != 0 && s.Oldest.Time == 0 {
+		entry, err := g.readMessage(s.Oldest)
 		if err != nil {
-			return err
+			s.LastError = err.Error() // this is why the group makes no progress
 		}
-		s.Oldest = group.Message{Offset: entry.Offset, Time: entry.Time}
+		s.Oldest.Time = entry.Time
 	}
 	r.status = &Status{
 		Waiting:         int(min(outside+uint64(g.state.Len()), math.MaxInt)) - s.Leased - s.Retrying,
@@ -160,51 +177,19 @@ func (g *storedGroup) status(now int64, r *response) error {
 		Dropped:         int(min(s.Dropped, math.MaxInt)),
 		Consumers:       s.Consumers,
 		BlockedKeys:     s.BlockedKeys,
-		WindowFull:      outside > 0 && g.window > 0 && g.state.Len() >= g.window,
+		WindowFull:      outside > 0 && g.window > 0 && !g.state.HasRoom(g.window),
 		DeadLettersFull: outside > 0 && g.deadLettersFull(),
 		LastError:       s.LastError,
+		Delayed:         s.Delayed,
+		HotKeyWaiting:   s.HotWaiting,
+	}
+	if s.HotWaiting > 0 {
+		entry, _ := g.readMessage(s.Hot) // if retention has dropped the message, its key stays unknown
+		b, _ := decodeBody(entry.Data)
+		r.status.HotKey = b.key
 	}
 	if s.Oldest.Offset != 0 {
 		r.status.Oldest, r.status.OldestTime = Offset(s.Oldest.Offset), time.Unix(0, s.Oldest.Time)
 	}
-	return nil
-}
-
-// listDeadLetters returns a page of dead letters.
-func (g *storedGroup) listDeadLetters(q *request, r *response) error {
-	_ = g.storeDeadLetters() // on a full disk, the caller needs the list to discard dead letters
-	r.end = g.state.LastLetter() + 1
-	from, _ := slices.BinarySearch(g.state.Letters(), q.from.offset)
-	bytes := 0
-	for _, r.offset = range g.state.Letters()[from:] {
-		entry, err := g.letterCursor.Get(r.offset)
-		if err != nil || bytes >= pageBytes {
-			return r.errorIfEmpty(err)
-		}
-		bytes += r.addCopy(entry)
-	}
-	r.offset = r.end
-	return nil
-}
-
-// removeDeadLetter redelivers or discards a dead letter.
-func (g *storedGroup) removeDeadLetter(q *request) error {
-	m := group.Message{Letter: q.from.offset}
-	if _, found := slices.BinarySearch(g.state.Letters(), m.Letter); !found {
-		return fmt.Errorf("%w: the dead letter of group %q was removed before", ErrNotFound, g.name)
-	}
-	if q.op == opDiscard {
-		g.state.Discard(m.Letter)
-		return nil
-	}
-	entry, err := g.readMessage(m)
-	if err != nil {
-		return err
-	}
-	if m.Key, err = keyHash(entry); err != nil {
-		return err
-	}
-	m.Offset, m.Time = entry.Offset, entry.Time
-	g.state.Redeliver(m)
 	return nil
 }

@@ -25,9 +25,9 @@ type LogConfig struct {
 	// ErrFull while they hold the topic above MaxBytes.
 	DropUnsettled bool
 
-	// SegmentSize is the size of the files of a topic in bytes, from 4 KiB to 1 GiB. The
-	// space of a file is allocated at once. The default is 16 MiB, or an eighth of MaxBytes
-	// if that is less.
+	// SegmentSize is the size of the files of a topic in bytes, from 4 KiB to 1 GiB. The first
+	// files are smaller, from 32 KiB on. The space of a file is allocated at once. The default
+	// is 16 MiB, or an eighth of MaxBytes if that is less.
 	SegmentSize int64
 
 	// MaxTopics limits the topics, and MaxGroups the groups of each topic. A call that
@@ -40,9 +40,17 @@ type LogConfig struct {
 	// letter is freed when the older ones are removed too.
 	MaxDeadLetters int
 
-	// Logger gets a warning when retention drops unsettled messages or fails. The default
-	// logs nothing.
+	// Logger gets a warning when retention drops unsettled messages or fails, when a lease
+	// expires, and when OpenLog finds damage. The default logs nothing.
 	Logger *slog.Logger
+
+	// DuplicateWindow is how long a topic remembers the [ID] of a message. After a restart, it
+	// remembers only those of messages that retention has kept. The default is 10 min.
+	DuplicateWindow time.Duration
+
+	// MaxIDs limits the ids that a topic remembers, which take about 100 bytes of memory each.
+	// Above it, the topic forgets the oldest ones and logs a warning. The default is 1,000,000.
+	MaxIDs int
 }
 
 func (c LogConfig) withDefaults() (LogConfig, error) {
@@ -53,6 +61,8 @@ func (c LogConfig) withDefaults() (LogConfig, error) {
 	c.MaxTopics = cmp.Or(c.MaxTopics, 1000)
 	c.MaxGroups = cmp.Or(c.MaxGroups, 100)
 	c.MaxDeadLetters = cmp.Or(c.MaxDeadLetters, 1_000_000)
+	c.DuplicateWindow = cmp.Or(c.DuplicateWindow, 10*time.Minute)
+	c.MaxIDs = cmp.Or(c.MaxIDs, 1_000_000)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 
 	check := validate.New(ErrInvalid, "LogConfig")
@@ -62,5 +72,7 @@ func (c LogConfig) withDefaults() (LogConfig, error) {
 	check.Field(c.MaxTopics > 0, "MaxTopics", c.MaxTopics, "at least 1")
 	check.Field(c.MaxGroups > 0, "MaxGroups", c.MaxGroups, "at least 1")
 	check.Field(c.MaxDeadLetters > 0 && c.MaxDeadLetters <= 10_000_000, "MaxDeadLetters", c.MaxDeadLetters, "from 1 to 10,000,000")
+	check.Field(c.DuplicateWindow > 0, "DuplicateWindow", c.DuplicateWindow, "positive")
+	check.Field(c.MaxIDs > 0, "MaxIDs", c.MaxIDs, "at least 1")
 	return c, check.Err()
 }

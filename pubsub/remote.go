@@ -37,7 +37,11 @@ func Serve(t transport.Transport, log *Log) (stop func(), err error) {
 		if err != nil {
 			r = errorResponse(err)
 		}
-		return encode(r.fields), nil
+		r.version = 1
+		if len(data) > 0 && data[0] == wireVersion {
+			r.version = wireVersion
+		}
+		return r.encode(), nil
 	})
 	return func() {
 		cancel()
@@ -58,13 +62,16 @@ func withCancelFrom(ctx, other context.Context) (child context.Context, release 
 // handleRemote answers a request that may be invalid in any way.
 func (l *Log) handleRemote(ctx context.Context, data []byte) (response, error) {
 	q := &request{}
-	if err := decode(data, q.fields); err != nil {
+	if err := q.decode(data); err != nil {
 		return response{}, err
 	}
 	if err := q.check(); err != nil {
 		return response{}, err
 	}
 	q.body = slices.Clone(q.body) // the write can outlast the request
+	for i := range q.bodies {
+		q.bodies[i] = slices.Clone(q.bodies[i])
+	}
 	q.lease.Remote, q.wait = true, min(max(q.wait, 0), followWait)
 	return l.call(ctx, q)
 }
@@ -72,17 +79,31 @@ func (l *Log) handleRemote(ctx context.Context, data []byte) (response, error) {
 // check repeats the checks that a Client has made.
 func (q *request) check() error {
 	switch {
-	case q.op < opAppend || q.op > opDeleteGroup:
+	case !q.op.isKnownIn(q.version):
 		return fmt.Errorf("%w: unknown operation %d", ErrNewerFormat, q.op)
 	case q.op == opAppend:
-		b, err := decodeBody(q.body)
-		return cmp.Or(err, CheckMessage(q.topic, b.key, b.value, b.headers...))
+		return checkBodies(q.topic, q.body)
+	case q.op == opAppendBatch:
+		return checkBodies(q.topic, q.bodies...)
 	case q.op != opLease:
 		return nil
-	case slices.ContainsFunc(q.lease.Reports, func(r group.Report) bool { return r.Outcome > group.GiveUp || len(r.Reason) > MaxReason }):
+	case slices.ContainsFunc(q.lease.Reports, func(r group.Report) bool { return r.Outcome > group.Postponed || len(r.Reason) > MaxReason }):
 		return errMalformed
 	}
 	return Group{Name: q.group, Concurrent: q.room, MaxDeliveries: q.lease.MaxDeliveries, Lease: time.Duration(q.lease.Lease), Window: q.window}.check()
+}
+
+func checkBodies(topic string, bodies ...[]byte) error {
+	if len(bodies) == 0 {
+		return errMalformed
+	}
+	for _, data := range bodies {
+		b, err := decodeBody(data)
+		if err := cmp.Or(err, CheckMessage(topic, b.key, b.value, b.headers...)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // A Client is a [Broker] that uses the Log of another node. It is safe for concurrent use.
@@ -92,7 +113,10 @@ func (q *request) check() error {
 // were. They request only as many messages as they can take.
 //
 // The other calls make one attempt and return the error of the transport. If you repeat an
-// Append after transport.ErrUnreachable or a timeout, the message may be stored twice.
+// Append after transport.ErrUnreachable or a timeout, the message may be stored twice, unless it
+// has an [ID].
+//
+// If the node runs a release without ids, delays, batches and [Admin], these return ErrNewerFormat.
 type Client struct {
 	endpoint
 	transport  transport.Transport
@@ -131,9 +155,12 @@ func (c *Client) Close() error {
 func (c *Client) roundTrip(ctx context.Context, q *request) (r response, err error) {
 	callCtx, release := withCancelFrom(ctx, c.openCtx)
 	defer release()
-	data, err := c.transport.Call(callCtx, c.node, service, encode(q.fields))
+	data, err := c.transport.Call(callCtx, c.node, service, q.encode())
 	if err == nil {
-		err = decode(data, r.fields)
+		err = r.decode(data)
+	}
+	if err == nil && r.version < q.version && errors.Is(r.err(), ErrNewerFormat) {
+		err = errOldServer
 	}
 	if err = cmp.Or(err, r.err()); err != nil {
 		return response{}, cmp.Or(c.checkOpen(ctx), err)

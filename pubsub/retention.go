@@ -11,13 +11,25 @@ import (
 func (l *Log) deleteOldMessages() {
 	for l.wait(context.Background(), min(l.config.MaxAge/8, time.Minute), nil, nil) == nil {
 		for _, t := range l.allTopics() {
-			endErr := t.messages.EndFileOlderThan(l.config.MaxAge / 4)
-			_, err := t.deleteExcess(l.config.MaxAge)
-			if err := errors.Join(endErr, err); err != nil {
+			if err := l.applyMaxAge(t.name); err != nil {
 				l.config.Logger.Warn("pubsub: retention failed", "topic", t.name, "error", err)
 			}
 		}
 	}
+}
+
+func (l *Log) applyMaxAge(name string) error {
+	t := l.useTopic(name)
+	if t == nil {
+		return nil
+	}
+	defer t.users.Done()
+	if t.failure != nil {
+		return nil
+	}
+	endErr := t.messages.EndFileOlderThan(l.config.MaxAge / 4)
+	_, err := t.deleteExcess(l.config.MaxAge)
+	return errors.Join(endErr, err)
 }
 
 // makeRoom applies LogConfig.MaxBytes before a message is appended.
@@ -66,6 +78,9 @@ func (t *topic) deleteExcess(maxAge time.Duration) (slowest string, err error) {
 
 // dropBefore gives up the messages before an offset, and returns how many were unsettled.
 func (g *storedGroup) dropBefore(offset uint64) uint64 {
+	if g.failure != nil {
+		return 0
+	}
 	g.mu.Lock()
 	dropped := g.state.DropBefore(offset)
 	g.mu.Unlock()
@@ -76,6 +91,9 @@ func (g *storedGroup) dropBefore(offset uint64) uint64 {
 
 // firstNeededOffset returns the lowest offset that the group can need, even after a crash.
 func (g *storedGroup) firstNeededOffset() (offset uint64, err error) {
+	if g.failure != nil {
+		return 0, nil // its progress is unknown
+	}
 	err = g.updateAndSync(context.Background(), func(int64) error {
 		offset = g.state.FirstNeededOffset()
 		return nil
@@ -90,5 +108,5 @@ func (g *storedGroup) firstNeededOffset() (offset uint64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	return synced.FirstNeededOffset(), nil
+	return min(synced.FirstNeededOffset(), g.state.FirstNeededOffset()), nil // MoveGroup can go back
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"sync"
 
@@ -13,77 +12,80 @@ import (
 
 // A topic has the messages and the groups of one name.
 type topic struct {
-	log      *Log
-	name     string
-	dir      string
-	messages *store.Store
+	log       *Log
+	name      string
+	dir       directory
+	failure   error // why the topic cannot be used; messages is nil then
+	messages  *store.Store
+	endAtOpen uint64
+	ids       recentIDs
+
+	users   sync.WaitGroup // see Log.useTopic
+	deleted chan struct{}  // closed when DeleteTopic begins
 
 	mu     sync.Mutex // also held during retention, so that no group begins in a deleted file
 	groups map[string]*storedGroup
 }
 
-// openTopic adds a topic whose files exist to the log.
-func (l *Log) openTopic(name string) error {
-	messages, err := store.Open(l.storeConfig(pathOf(l.dir, name, messagesDir)))
-	if err != nil {
-		return err
-	}
-	return l.addTopic(name, messages)
-}
-
-// addTopic opens the groups of a topic, and adds it to the log.
-func (l *Log) addTopic(name string, messages *store.Store) error {
-	t := &topic{log: l, name: name, dir: pathOf(l.dir, name, messagesDir), messages: messages, groups: map[string]*storedGroup{}}
-	if err := forEachMarker(l.fs, t.dir, groupMarker, t.openGroup); err != nil {
-		return errors.Join(err, t.close())
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.topics[name] = t
-	close(l.topicAdded)
-	l.topicAdded = make(chan struct{})
-	return nil
-}
-
-// createTopic returns a topic, which it creates unless another request has done so.
-func (l *Log) createTopic(name string) (*topic, error) {
-	l.creating.Lock() // l.topics changes only under this lock
-	defer l.creating.Unlock()
-	if t := l.topics[name]; t != nil {
-		return t, nil
-	}
-	if len(l.topics) >= l.config.MaxTopics {
-		return nil, fmt.Errorf("%w: cannot create topic %q: LogConfig.MaxTopics is %d", ErrFull, name, l.config.MaxTopics)
-	}
-	messages, err := store.OpenOrCreate(l.storeConfig(pathOf(l.dir, name, messagesDir)))
-	if err != nil {
-		return nil, fmt.Errorf("pubsub: create topic %q: %w", name, err)
-	}
-	if err := createMarker(l.fs, pathOf(l.dir, name, topicMarker)); err != nil {
-		return nil, errors.Join(err, messages.Close())
-	}
-	err = l.addTopic(name, messages)
-	return l.topics[name], err
-}
-
 func (t *topic) close() error {
+	if t.failure != nil {
+		return nil
+	}
+	return errors.Join(t.closeGroups(), t.messages.Close())
+}
+
+func (t *topic) closeGroups() error {
 	var errs []error
-	for _, g := range sortedValues(t.groups) {
+	for _, g := range t.allGroups() {
 		errs = append(errs, g.close())
 	}
-	return errors.Join(append(errs, t.messages.Close())...)
+	return errors.Join(errs...)
 }
 
-func (t *topic) groupNames() []string {
+func (t *topic) allGroups() []*storedGroup {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return slices.Sorted(maps.Keys(t.groups))
+	return sortedValues(t.groups)
+}
+
+func (t *topic) describe() Topic {
+	if t.failure != nil {
+		return Topic{Name: t.name, Damage: t.failure.Error()}
+	}
+	first, end := t.messages.Bounds()
+	described := Topic{Name: t.name, First: Offset(first), Next: Offset(end), Bytes: t.messages.Size(), Damage: t.messages.Damage()}
+	for _, g := range t.allGroups() {
+		described.Groups = append(described.Groups, g.name)
+		if g.failure != nil {
+			described.Damage = g.failure.Error()
+		}
+	}
+	return described
+}
+
+// logDamage reports what OpenLog has found.
+func (t *topic) logDamage() {
+	logger := t.log.config.Logger
+	if damage := t.describe().Damage; damage != "" {
+		logger.Warn("pubsub: topic is damaged", "topic", t.name, "error", damage)
+	}
+	if t.failure == nil && t.messages.WasTorn() {
+		logger.Warn("pubsub: removed an incomplete write", "topic", t.name, "offset", t.endAtOpen)
+	}
 }
 
 func (t *topic) handle(ctx context.Context, q *request) (response, error) {
+	if t.failure != nil {
+		return response{}, t.failure
+	}
 	switch q.op {
 	case opAppend:
-		return t.append(ctx, q.body)
+		var offset [1]Offset
+		err := t.append(ctx, [][]byte{q.body}, offset[:])
+		return response{offset: uint64(offset[0])}, err
+	case opAppendBatch:
+		r := response{offsets: make([]Offset, len(q.bodies))}
+		return r, t.append(ctx, q.bodies, r.offsets)
 	case opRead:
 		return t.read(ctx, q)
 	case opDeleteGroup:
@@ -93,25 +95,23 @@ func (t *topic) handle(ctx context.Context, q *request) (response, error) {
 	if err != nil {
 		return response{}, err
 	}
+	defer g.logLosses()
+	if q.op == opMoveGroup {
+		return response{}, t.moveGroup(ctx, g, q.from)
+	}
 	return g.handle(ctx, q)
-}
-
-func (t *topic) append(ctx context.Context, body []byte) (r response, err error) {
-	if err := t.makeRoom(); err != nil {
-		return r, err
-	}
-	if r.offset, err = t.messages.Add(ctx, body).Wait(ctx); err != nil {
-		return r, fmt.Errorf("pubsub: append to %q: %w", t.name, err)
-	}
-	return r, nil
 }
 
 // read returns a page of messages.
 func (t *topic) read(ctx context.Context, q *request) (r response, err error) {
+	r.groupID = t.messages.ID()
+	if q.groupID != 0 && q.groupID != r.groupID {
+		return r, topicDeleted(t.name)
+	}
 	if q.wait > 0 {
 		grown := t.messages.Grown()
 		if _, end := t.messages.Bounds(); q.from.offset >= end {
-			if err := t.log.wait(ctx, q.wait, grown, nil); err != nil {
+			if err := t.log.wait(ctx, q.wait, grown, t.deleted); err != nil {
 				return r, err
 			}
 		}
@@ -125,6 +125,7 @@ func (t *topic) read(ctx context.Context, q *request) (r response, err error) {
 			continue // retention has just deleted the message, so resolve the position again
 		}
 		r.offset += uint64(len(r.entries))
+		r.entries = slices.DeleteFunc(r.entries, store.Entry.Lost)
 		_, r.end = t.messages.Bounds()
 		return r, err
 	}
@@ -142,16 +143,44 @@ func (t *topic) resolve(p position) (uint64, error) {
 	return first, nil
 }
 
+// startOf returns where a group begins at a position. The caller holds t.mu.
+func (t *topic) startOf(p position) (uint64, error) {
+	start, err := t.resolve(p)
+	first, end := t.messages.Bounds()
+	return min(max(start, first), end), err
+}
+
+func (t *topic) moveGroup(ctx context.Context, g *storedGroup, to position) error {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	start, err := t.startOf(to)
+	if err != nil {
+		return err
+	}
+	return g.updateAndSync(ctx, func(int64) error {
+		g.state.MoveTo(start)
+		return nil
+	})
+}
+
 // findGroup returns the group of a request. The first request of a consumer creates it.
 func (t *topic) findGroup(q *request) (*storedGroup, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	select {
+	case <-t.deleted:
+		return nil, groupNotFound(q.topic, q.group)
+	default:
+	}
 	if t.groups[q.group] == nil && q.createsGroup() {
 		if err := t.createGroup(q.group, q.from); err != nil {
 			return nil, err
 		}
 	}
 	g := t.groups[q.group]
+	if g != nil && g.failure != nil {
+		return nil, g.failure
+	}
 	if g == nil || q.groupID != 0 && q.groupID != g.id {
 		return nil, groupNotFound(q.topic, q.group)
 	}
@@ -167,7 +196,7 @@ func (t *topic) deleteGroup(q *request) error {
 	}
 	_ = g.close() // its files are deleted anyway
 	// If this fails, the group may exist after a restart. So it stays listed and stops retention.
-	if err := t.deleteGroupFiles(q.group); err != nil {
+	if err := t.dir.delete(q.group); err != nil {
 		return fmt.Errorf("pubsub: delete group %q: %w", q.group, err)
 	}
 	delete(t.groups, q.group)

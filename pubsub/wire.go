@@ -2,19 +2,23 @@ package pubsub
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
-	"github.com/parley-go/parley/pubsub/internal/codec"
+	"github.com/parley-go/parley/internal/codec"
 	"github.com/parley-go/parley/pubsub/internal/group"
 	"github.com/parley-go/parley/pubsub/internal/store"
 	"github.com/parley-go/parley/transport"
 )
 
-// wireVersion is the first byte of requests and responses. The fields methods define the rest.
-const wireVersion = 1
+// The first byte of requests and responses is their version. The fields methods define the rest.
+// A Client uses version 1 wherever that can express the request, so that older servers understand
+// it. A response has the version of its request, or version 1 if the server does not know that one.
+const wireVersion = 2
 
 type operation uint8
 
@@ -27,15 +31,37 @@ const (
 	opRedeliver
 	opDiscard
 	opDeleteGroup
+
+	// Since version 2.
+	opAppendBatch
+	opListTopics // those after request.topic
+	opDeleteTopic
+	opMoveGroup
+	opRedeliverAll // those before request.from, if it is set
+	opDiscardAll   // likewise
 )
+
+func (op operation) isKnownIn(version uint8) bool {
+	return op >= opAppend && (op <= opDeleteGroup || version >= 2 && op <= opDiscardAll)
+}
+
+func (op operation) hasGroup() bool {
+	switch op {
+	case opAppend, opAppendBatch, opRead, opListTopics, opDeleteTopic:
+		return false
+	}
+	return true
+}
 
 // A request is one call to a Log, from its own process or from a Client.
 type request struct {
+	version uint8
 	op      operation
 	topic   string
 	group   string
-	groupID uint64        // from an earlier response; 0 for any group with that name
+	groupID uint64        // from an earlier response; 0 for any group with that name; for opRead, the ID of the topic
 	body    []byte        // opAppend
+	bodies  [][]byte      // opAppendBatch
 	from    position      // the first message or dead letter
 	wait    time.Duration // how long opRead and opLease wait for a message
 
@@ -52,6 +78,12 @@ func (q *request) fields(c *codec.Codec) {
 		codec.Bytes(c, &q.body)
 		return
 	}
+	if q.op == opAppendBatch {
+		for i := range codec.Len(c, &q.bodies, maxEntries) {
+			codec.Bytes(c, &q.bodies[i])
+		}
+		return
+	}
 	codec.Bytes(c, &q.group)
 	codec.Int(c, &q.groupID)
 	codec.Int(c, &q.from.offset)
@@ -62,23 +94,12 @@ func (q *request) fields(c *codec.Codec) {
 	}
 	codec.Int(c, &q.room)
 	codec.Int(c, &q.window)
-	codec.Int(c, &q.lease.Consumer)
-	codec.Int(c, &q.lease.Number)
-	codec.Bool(c, &q.lease.Leave)
-	codec.Int(c, &q.lease.Lease)
-	codec.Int(c, &q.lease.MaxDeliveries)
-	for i := range codec.Len(c, &q.lease.Reports, maxReports) {
-		r := &q.lease.Reports[i]
-		codec.Int(c, &r.Offset)
-		codec.Int(c, &r.Request)
-		codec.Int(c, &r.Outcome)
-		codec.Int(c, &r.Delay)
-		codec.Bytes(c, &r.Reason)
-	}
+	q.lease.Fields(c, q.version)
 }
 
 // A response is the result of a request.
 type response struct {
+	version   uint8 // only between nodes
 	errorCode uint8 // 0, or 1 plus the index in wireErrors; only between nodes
 	errorText string
 
@@ -89,8 +110,20 @@ type response struct {
 	status  *Status
 
 	// opLease
-	deliveries []int // for each entry
-	lost       []group.LeaseID
+	grants []grant // for each entry
+	lost   []group.LeaseID
+
+	// Since version 2.
+	offsets []Offset // opAppendBatch
+	topics  []Topic
+	count   int  // of the removed dead letters
+	more    bool // there is another page of topics, or of dead letters to remove
+}
+
+// A grant describes the delivery of a leased message.
+type grant struct {
+	delivery int
+	waits    int // since version 2
 }
 
 const (
@@ -113,8 +146,11 @@ func (r *response) fields(c *codec.Codec) {
 	for i := range codec.Len(c, &r.entries, maxEntries) {
 		entryFields(c, &r.entries[i])
 	}
-	for i := range codec.Len(c, &r.deliveries, len(r.entries)) {
-		codec.Int(c, &r.deliveries[i])
+	for i := range codec.Len(c, &r.grants, len(r.entries)) {
+		codec.Int(c, &r.grants[i].delivery)
+		if r.version >= 2 {
+			codec.Int(c, &r.grants[i].waits)
+		}
 	}
 	for i := range codec.Len(c, &r.lost, maxReports) {
 		codec.Int(c, &r.lost[i].Offset)
@@ -125,8 +161,30 @@ func (r *response) fields(c *codec.Codec) {
 		if c.Decoding {
 			r.status = &Status{}
 		}
-		r.status.fields(c)
+		r.status.fields(c, r.version)
 	}
+	if r.version < 2 {
+		return
+	}
+	for i := range codec.Len(c, &r.offsets, maxEntries) {
+		codec.Int(c, &r.offsets[i])
+	}
+	for i := range codec.Len(c, &r.topics, maxEntries) {
+		r.topics[i].fields(c)
+	}
+	codec.Int(c, &r.count)
+	codec.Bool(c, &r.more)
+}
+
+func (t *Topic) fields(c *codec.Codec) {
+	codec.Bytes(c, &t.Name)
+	codec.Int(c, &t.First)
+	codec.Int(c, &t.Next)
+	codec.Int(c, &t.Bytes)
+	for i := range codec.Len(c, &t.Groups, math.MaxInt) {
+		codec.Bytes(c, &t.Groups[i])
+	}
+	codec.Bytes(c, &t.Damage)
 }
 
 func entryFields(c *codec.Codec, e *store.Entry) {
@@ -135,7 +193,7 @@ func entryFields(c *codec.Codec, e *store.Entry) {
 	codec.Bytes(c, &e.Data)
 }
 
-func (s *Status) fields(c *codec.Codec) {
+func (s *Status) fields(c *codec.Codec, version uint8) {
 	for _, count := range []*int{&s.Waiting, &s.Leased, &s.Retrying, &s.DeadLetters, &s.Dropped, &s.Consumers, &s.BlockedKeys} {
 		codec.Int(c, count)
 	}
@@ -147,23 +205,47 @@ func (s *Status) fields(c *codec.Codec) {
 		codec.Int(c, &nanoseconds)
 		s.OldestTime = time.Unix(0, nanoseconds)
 	}
+	if version >= 2 {
+		codec.Int(c, &s.Delayed)
+		codec.Bytes(c, &s.HotKey)
+		codec.Int(c, &s.HotKeyWaiting)
+	}
 }
 
-// encode returns the version, followed by the fields.
-func encode(fields func(*codec.Codec)) []byte {
-	c := codec.Codec{Data: append(make([]byte, 0, 64), wireVersion)}
+func (q *request) encode() []byte {
+	size := len(q.body) + 8*len(q.lease.Reports)
+	for _, data := range q.bodies {
+		size += len(data) + binary.MaxVarintLen32
+	}
+	return encode(q.version, size, q.fields)
+}
+
+func (q *request) decode(data []byte) error { return decode(data, &q.version, wireVersion, q.fields) }
+
+func (r *response) encode() []byte {
+	size := 0
+	for _, entry := range r.entries {
+		size += len(entry.Data) + entryOverhead
+	}
+	return encode(r.version, size, r.fields)
+}
+
+func (r *response) decode(data []byte) error { return decode(data, &r.version, wireVersion, r.fields) }
+
+// encode returns the version, followed by the fields. size is about that of the large fields.
+func encode(version uint8, size int, fields func(*codec.Codec)) []byte {
+	c := codec.Codec{Data: append(make([]byte, 0, 96+size), version)}
 	fields(&c)
 	return c.Data
 }
 
 // decode is the reverse of encode. Byte slices in the result refer to data.
-func decode(data []byte, fields func(*codec.Codec)) error {
-	var version uint8
+func decode(data []byte, version *uint8, newest uint8, fields func(*codec.Codec)) error {
 	c := codec.Decoder(data)
-	if codec.Int(c, &version); version > wireVersion {
-		return fmt.Errorf("%w: version %d, this program knows version %d", ErrNewerFormat, version, wireVersion)
+	if codec.Int(c, version); *version > newest {
+		return fmt.Errorf("%w: version %d, this program knows version %d", ErrNewerFormat, *version, newest)
 	}
-	if fields(c); version == 0 || !c.Done() {
+	if fields(c); *version == 0 || !c.Done() {
 		return errMalformed
 	}
 	return nil
@@ -171,6 +253,7 @@ func decode(data []byte, fields func(*codec.Codec)) error {
 
 var (
 	errMalformed = fmt.Errorf("%w: malformed data", ErrInvalid)
+	errOldServer = fmt.Errorf("%w: the server is of an earlier release, upgrade it first", ErrNewerFormat)
 	errOther     = errors.New("pubsub: the broker failed")
 )
 
@@ -192,73 +275,17 @@ func (r *response) err() error {
 	case code == 0:
 		return nil
 	case code > len(wireErrors):
-		return &remoteError{errOther, r.errorText}
+		return &textError{errOther, r.errorText}
 	default:
-		return &remoteError{wireErrors[code-1], r.errorText}
+		return &textError{wireErrors[code-1], r.errorText}
 	}
 }
 
-// A remoteError is an error of a Log on another node.
-type remoteError struct {
+// A textError matches kind, but has a text of its own.
+type textError struct {
 	kind error
 	text string
 }
 
-func (e *remoteError) Error() string { return e.text }
-func (e *remoteError) Unwrap() error { return e.kind }
-
-// A body is the data of an entry of a topic.
-type body struct {
-	key     string
-	headers []Header
-	value   []byte
-}
-
-func (b *body) fields(c *codec.Codec) {
-	codec.Bytes(c, &b.key)
-	for i := range codec.Len(c, &b.headers, MaxHeaders) {
-		codec.Bytes(c, &b.headers[i].Name)
-		codec.Bytes(c, &b.headers[i].Value)
-	}
-	codec.Bytes(c, &b.value)
-}
-
-func (b *body) encode() []byte {
-	c := codec.Codec{Data: make([]byte, 0, 8+len(b.key)+len(b.value)+128*len(b.headers))}
-	b.fields(&c)
-	return c.Data
-}
-
-func decodeBody(data []byte) (b body, err error) {
-	c := codec.Decoder(data)
-	if b.fields(c); !c.Done() {
-		return body{}, errMalformed
-	}
-	return b, nil
-}
-
-// decodeMessage returns the message in an entry. Its value refers to the data of the entry.
-func decodeMessage(topic string, e store.Entry, delivery int) (Message, error) {
-	b, err := decodeBody(e.Data)
-	m := Message{Topic: topic, Offset: Offset(e.Offset), Time: time.Unix(0, e.Time), Key: b.key, Value: b.value, Delivery: delivery}
-	if len(b.headers) > 0 {
-		m.Headers = make(map[string]string, len(b.headers))
-		for _, h := range b.headers {
-			m.Headers[h.Name] = h.Value
-		}
-	}
-	return m, err
-}
-
-// A letter is the data of an entry among the dead letters of a group.
-type letter struct {
-	message    store.Entry
-	deliveries int
-	reason     string
-}
-
-func (l *letter) fields(c *codec.Codec) {
-	entryFields(c, &l.message)
-	codec.Int(c, &l.deliveries)
-	codec.Bytes(c, &l.reason)
-}
+func (e *textError) Error() string { return e.text }
+func (e *textError) Unwrap() error { return e.kind }

@@ -28,17 +28,19 @@ func failingMessageStopsOnlyItsKey(f *fixture) {
 	s := f.waitForStatus(func(s pubsub.Status) bool { return s.Unsettled() == 3 && s.Leased == 0 })
 	equal(f, "Status", s, pubsub.Status{
 		Waiting: 2, Retrying: 1, Oldest: 1, OldestTime: s.OldestTime, Consumers: 1, BlockedKeys: 1, LastError: errHandler.Error(),
+		HotKey: s.HotKey, HotKeyWaiting: s.HotKeyWaiting, // see Config.Extended
 	})
 }
 
 func statusReportsFullWindow(f *fixture) {
-	f.append("a", "a", "b")
+	f.append("a", "b", "c")
 	group := newGroup(4)
 	group.Window = 2
 	c := f.consume(group, nil)
-	d := c.want(1)
+	d := c.next()
+	c.next()
 	c.wantNothing()
-	f.waitForStatus(func(s pubsub.Status) bool { return s.WindowFull && s.Waiting == 2 })
+	f.waitForStatus(func(s pubsub.Status) bool { return s.WindowFull && s.Waiting == 1 })
 	d.result <- nil
 	f.waitForStatus(func(s pubsub.Status) bool { return !s.WindowFull && s.Leased == 2 })
 }

@@ -11,8 +11,9 @@
 //		})
 //	}
 //
-// The tests use only the methods of the interface. Crashes, broken connections and
-// retention need tests that know the implementation.
+// The tests use only the methods of the interface, and those of [pubsub.BatchAppender] and
+// [pubsub.Admin] if the broker has them. Crashes, broken connections and retention need tests
+// that know the implementation.
 package pubsubtest
 
 import (
@@ -38,6 +39,10 @@ type Config struct {
 	// "PerKey": a failing message may delay other keys, a redelivered dead letter need not
 	// wait for its key, and Status need not say why a group makes no progress.
 	Partitioned bool
+
+	// Extended adds the tests of pubsub.ID, pubsub.DeliverAt, pubsub.Postpone, Group.Grace,
+	// rejections, and keys with more messages than Group.Window.
+	Extended bool
 }
 
 type test struct {
@@ -63,6 +68,11 @@ func TestBroker(t *testing.T, config Config) {
 	run("Topics", topicTests())
 	run("Groups", groupTests())
 	run("Failures", failureTests())
+	run("Batch", batchTests())
+	run("Admin", adminTests())
+	if config.Extended {
+		run("Extended", extendedTests())
+	}
 	if !config.Partitioned {
 		run("PerKey", perKeyTests())
 	}

@@ -37,14 +37,14 @@ func openClient(t *testing.T, dir string, server, caller transport.Transport) (p
 }
 
 func TestLog(t *testing.T) {
-	pubsubtest.TestBroker(t, pubsubtest.Config{VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
+	pubsubtest.TestBroker(t, pubsubtest.Config{Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
 		log := openLog(t, dir)
 		return log, log.Close
 	}})
 }
 
 func TestClient(t *testing.T) {
-	pubsubtest.TestBroker(t, pubsubtest.Config{VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
+	pubsubtest.TestBroker(t, pubsubtest.Config{Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
 		network := mem.NewNetwork()
 		server, err := network.Join("broker")
 		require.NoError(t, err)
@@ -55,7 +55,7 @@ func TestClient(t *testing.T) {
 }
 
 func TestClientOverTCP(t *testing.T) {
-	pubsubtest.TestBroker(t, pubsubtest.Config{Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
+	pubsubtest.TestBroker(t, pubsubtest.Config{Extended: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
 		server, err := tcp.Listen("broker", "127.0.0.1:0", tcp.Config{Plaintext: true})
 		require.NoError(t, err)
 		resolve := func(string) (string, error) { return server.Addr().String(), nil }

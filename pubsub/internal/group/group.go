@@ -7,10 +7,10 @@
 //	blocked -> ready -> leased -> (settled, leaves the window)
 //	             ^        |-----> exhausted -> (dead letter, leaves the window)
 //	             |        v
-//	             '---- retrying
+//	             '---- retrying, postponed
 //
-// All messages of a key except the first are blocked. This one rule keeps
-// the order of a key.
+// Only the first message of a key can be ready. This one rule keeps the order of a key. Later
+// messages of the topic wait in the backlog of their key, and redelivered ones are blocked.
 //
 // The caller must sync the result of [State.Changes] before a consumer learns of the changes.
 // Times are nanoseconds on a clock that never goes back while the State exists.
@@ -18,6 +18,7 @@ package group
 
 import (
 	"container/heap"
+	"math"
 	"slices"
 )
 
@@ -25,9 +26,11 @@ import (
 type Message struct {
 	Offset     uint64
 	Key        uint64 // the hash of the key, or 0 without a key
-	Time       int64  // when it was appended
+	Time       int64  // when it was appended, or 0 if it has waited outside of the window
 	Letter     uint64 // the number of the dead letter from which it is redelivered, or 0
 	Deliveries int
+	Losses     int    // leases in a row that were lost together with their consumer
+	Waits      int    // rejected deliveries in a row
 	Reason     string // why the last delivery failed, if the message is exhausted
 }
 
@@ -40,6 +43,8 @@ const (
 	retrying               // waits for the end of its back-off
 	exhausted              // waits until the caller has stored a dead letter
 	removed                // has left the window
+	postponed              // like retrying, but takes no room in the window
+	phases
 )
 
 // An item is a message and its state.
@@ -61,9 +66,15 @@ type State struct {
 	items   map[uint64]*item // the window, by offset
 	letters []uint64         // the numbers of the dead letters, in order
 
+	waiting waiting
+
+	inPhase     [phases]int // how many items are in each phase
+	revoked     int         // leases that MoveTo has revoked and that have not ended
+	suspects    suspects
+	losses      []Message          // what Losses has yet to return
 	keys        map[uint64][]*item // the messages of each key, by sequence
 	ready       queue              // by sequence
-	timers      queue              // leased and retrying messages, by due
+	timers      queue              // leased, retrying and postponed messages, by due
 	exhausted   []*item
 	redelivered []uint64 // the numbers of the dead letters that are back in the window, in order
 	consumers   map[uint64]*consumer
@@ -73,6 +84,7 @@ type State struct {
 	savedCounters                counters
 	changed                      []*item
 	addedLetters, removedLetters []uint64
+	steps                        []step
 }
 
 type counters struct {
@@ -89,6 +101,7 @@ func New(id, start uint64) *State {
 	return &State{
 		counters:  counters{id: id, next: start},
 		items:     map[uint64]*item{},
+		waiting:   waiting{backlogs: map[uint64][]uint64{}},
 		keys:      map[uint64][]*item{},
 		consumers: map[uint64]*consumer{},
 	}
@@ -100,16 +113,60 @@ func (s *State) ID() uint64 { return s.id }
 // Next returns the offset of the message that Add expects.
 func (s *State) Next() uint64 { return s.next }
 
-// Len returns the number of messages in the window.
-func (s *State) Len() int { return len(s.items) }
+// Len returns the number of unsettled messages that the group has reached.
+func (s *State) Len() int { return len(s.items) + s.waiting.count() }
+
+// HasRoom reports whether the caller may Add or Delay a message. window limits the messages that
+// are ready, leased, retrying or exhausted.
+func (s *State) HasRoom(window int) bool {
+	return s.windowHasRoom(window) && len(s.waiting.delayed) < maxDelayed
+}
+
+func (s *State) windowHasRoom(window int) bool {
+	return len(s.items)-s.inPhase[blocked]-s.inPhase[postponed] < window &&
+		len(s.items) < maxItems && s.waiting.backlogged < maxBacklog && s.revoked == 0
+}
 
 // Add takes the next message of the topic into the window.
 func (s *State) Add(key uint64, time int64) {
-	s.insert(Message{Offset: s.next, Key: key, Time: time})
+	s.admit(Message{Offset: s.next, Key: key, Time: time})
 	s.next++
 }
 
-func (s *State) insert(m Message) {
+// SkipTo passes over the messages from Next up to an offset. If they are lost, they count as dropped.
+func (s *State) SkipTo(offset uint64, lost bool) {
+	offset = max(offset, s.next)
+	if lost {
+		s.dropped += offset - s.next
+	}
+	s.next = offset
+}
+
+// admit puts a message of the topic behind the others of its key.
+func (s *State) admit(m Message) {
+	if len(s.keys[m.Key]) == 0 {
+		s.Insert(m)
+	} else {
+		s.changeWaiting(step{kind: pushBacklog, key: m.Key, offsets: []uint64{m.Offset}})
+	}
+}
+
+// Insert puts a message into the window, before the backlog of its key. The message must have a
+// Letter, or an offset before Next.
+func (s *State) Insert(m Message) {
+	if it := s.items[m.Offset]; it != nil { // after MoveTo, a message can also be a dead letter
+		if it.lease.revoked {
+			it.lease.revoked = false
+			s.revoked--
+		}
+		if it.Letter == 0 {
+			it.Letter = m.Letter
+			s.addToRedelivered(it)
+		}
+		s.markChanged(it)
+		return
+	}
+	s.inPhase[blocked]++
 	s.sequence++
 	it := &item{Message: m, sequence: s.sequence}
 	s.items[m.Offset] = it
@@ -121,10 +178,7 @@ func (s *State) insert(m Message) {
 
 // addToIndexes adds a message to keys and redelivered, and reports whether it is the first of its key.
 func (s *State) addToIndexes(it *item) bool {
-	if it.Letter != 0 {
-		i, _ := slices.BinarySearch(s.redelivered, it.Letter)
-		s.redelivered = slices.Insert(s.redelivered, i, it.Letter)
-	}
+	s.addToRedelivered(it)
 	if it.Key == 0 {
 		return true
 	}
@@ -132,15 +186,27 @@ func (s *State) addToIndexes(it *item) bool {
 	return len(s.keys[it.Key]) == 1
 }
 
+func (s *State) addToRedelivered(it *item) {
+	if it.Letter != 0 {
+		i, _ := slices.BinarySearch(s.redelivered, it.Letter)
+		s.redelivered = slices.Insert(s.redelivered, i, it.Letter)
+	}
+}
+
 // move changes the phase of a message.
 func (s *State) move(it *item, to phase) {
+	s.inPhase[it.phase]--
 	switch it.phase {
 	case ready:
-		heap.Remove(&s.ready, it.heapIndex)
+		heap.Remove(s.readyQueue(it), it.heapIndex)
 	case leased:
+		s.suspects.leaseEnded(it)
+		if it.lease.revoked {
+			s.revoked--
+		}
 		delete(s.consumers[it.lease.consumer].leases, it.Offset)
 		heap.Remove(&s.timers, it.heapIndex)
-	case retrying:
+	case retrying, postponed:
 		heap.Remove(&s.timers, it.heapIndex)
 	case exhausted:
 		s.exhausted = deleteAt(s.exhausted, slices.Index(s.exhausted, it))
@@ -152,13 +218,19 @@ func (s *State) move(it *item, to phase) {
 
 // enqueue adds a message to the collections for its phase.
 func (s *State) enqueue(it *item) {
+	s.inPhase[it.phase]++
 	switch it.phase {
 	case ready:
-		heap.Push(&s.ready, it)
+		heap.Push(s.readyQueue(it), it)
 	case leased:
-		s.consumer(it.lease.consumer).leases[it.Offset] = it
+		s.suspects.leaseBegan(it)
+		if it.lease.revoked {
+			s.revoked++
+		}
+		c := s.consumer(it.lease.consumer)
+		c.leases[it.Offset], c.lastGrant = it, max(c.lastGrant, it.lease.request)
 		heap.Push(&s.timers, it)
-	case retrying:
+	case retrying, postponed:
 		heap.Push(&s.timers, it)
 	case exhausted:
 		s.exhausted = append(s.exhausted, it)
@@ -178,6 +250,10 @@ func (s *State) remove(it *item) {
 	rest := deleteAt(s.keys[it.Key], slices.Index(s.keys[it.Key], it))
 	if len(rest) == 0 {
 		delete(s.keys, it.Key)
+		if backlog := s.waiting.backlogs[it.Key]; len(backlog) > 0 {
+			s.changeWaiting(step{kind: popBacklog, key: it.Key})
+			s.Insert(Message{Offset: backlog[0], Key: it.Key})
+		}
 		return
 	}
 	s.keys[it.Key] = rest
@@ -194,9 +270,24 @@ func (s *State) Exhausted() (messages []Message) {
 	return messages
 }
 
+// Settle removes a message from the window, if it is there.
+func (s *State) Settle(offset uint64) {
+	if it := s.items[offset]; it != nil {
+		s.remove(it)
+	}
+}
+
+// Drop is like Settle for a message that no longer exists. It counts as dropped.
+func (s *State) Drop(offset uint64) {
+	if it := s.items[offset]; it != nil {
+		s.dropped++
+		s.remove(it)
+	}
+}
+
 // AddLetter settles an exhausted message. The numbers of dead letters must increase.
 func (s *State) AddLetter(offset, letter uint64) {
-	s.remove(s.items[offset])
+	s.Settle(offset)
 	s.letters, s.lastLetter = append(s.letters, letter), letter
 	s.addedLetters = append(s.addedLetters, letter)
 }
@@ -217,16 +308,39 @@ func (s *State) Discard(letter uint64) bool {
 	return found
 }
 
+// KeepLetters removes the dead letters and redelivered messages whose numbers are not in a sorted
+// list, and returns how many those were.
+func (s *State) KeepLetters(numbers []uint64) (lost int) {
+	isLost := func(letter uint64) bool {
+		_, found := slices.BinarySearch(numbers, letter)
+		return letter != 0 && !found
+	}
+	for _, letter := range slices.Clone(s.letters) {
+		if isLost(letter) {
+			s.Discard(letter)
+			lost++
+		}
+	}
+	for _, it := range bySequence(s.items) {
+		if isLost(it.Letter) {
+			s.Drop(it.Offset)
+			lost++
+		}
+	}
+	return lost
+}
+
 // Redeliver moves the dead letter m.Letter back into the window, if it exists.
 func (s *State) Redeliver(m Message) {
 	if s.Discard(m.Letter) {
-		s.insert(m)
+		s.Insert(m)
 	}
 }
 
 // FirstNeededOffset returns the lowest offset of the topic that the group still needs.
 func (s *State) FirstNeededOffset() uint64 {
-	offset := s.next
+	offset, _ := s.waiting.bounds()
+	offset = min(offset, s.next)
 	for _, it := range s.items { // any order: a minimum
 		if it.Letter == 0 {
 			offset = min(offset, it.Offset)
@@ -256,6 +370,11 @@ func (s *State) DropBefore(offset uint64) uint64 {
 		s.dropped += offset - s.next
 		s.next = offset
 	}
+	if lowest, _ := s.waiting.bounds(); lowest < offset {
+		count := s.waiting.count()
+		s.changeWaiting(step{kind: deleteBefore, offset: offset})
+		s.dropped += uint64(count - s.waiting.count())
+	}
 	for _, it := range bySequence(s.items) {
 		if it.phase != leased {
 			s.dropIfDeleted(it)
@@ -271,36 +390,21 @@ func (s *State) dropIfDeleted(it *item) {
 	}
 }
 
-// Status describes the window and the consumers.
-type Status struct {
-	Leased, Retrying, BlockedKeys, Consumers int
-
-	Dropped   uint64
-	Oldest    Message // the zero value if the window is empty
-	LastError string
-}
-
-// Status counts the messages in the window.
-func (s *State) Status(now int64) Status {
-	status := Status{Dropped: s.dropped, LastError: s.lastError}
-	for _, it := range s.items { // any order: sums and a minimum
-		if status.Oldest.Offset == 0 || it.Offset < status.Oldest.Offset {
-			status.Oldest = it.Message
-		}
-		switch it.phase {
-		case leased:
-			status.Leased++
-		case retrying:
-			status.Retrying++
-			if len(s.keys[it.Key]) > 1 {
-				status.BlockedKeys++
-			}
+// MoveTo forgets the unsettled messages, except redelivered ones, and continues at an offset. It
+// revokes their leases. The window has no room until those have ended, so that two handlers never
+// have the same message.
+func (s *State) MoveTo(offset uint64) {
+	s.changeWaiting(step{kind: deleteBefore, offset: math.MaxUint64})
+	for _, it := range bySequence(s.items) {
+		switch {
+		case it.Letter != 0 || it.lease.revoked:
+		case it.phase == leased:
+			it.lease.revoked = true
+			s.revoked++
+			s.markChanged(it)
+		default:
+			s.remove(it)
 		}
 	}
-	for _, c := range s.consumers { // any order: a sum
-		if !c.left && now < c.expires {
-			status.Consumers++
-		}
-	}
-	return status
+	s.next, s.first = offset, min(s.first, offset)
 }

@@ -4,20 +4,29 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
-	"github.com/parley-go/parley/pubsub/internal/codec"
+	"github.com/parley-go/parley/internal/codec"
 )
 
 // A record is an entry of the journal. It has the new state of all that has changed.
 type record struct {
-	snapshot bool // the record replaces all earlier ones
+	flags uint8
 	counters
 	items                        []*item
 	addedLetters, removedLetters []uint64
+	steps                        []step
 }
 
+// The flags of a record.
+const (
+	isSnapshot = 1 << iota // the record replaces all earlier ones
+	isVersion2             // the record has steps, and its items have Losses, Waits and revoked
+)
+
 func (r *record) fields(c *codec.Codec) {
-	codec.Bool(c, &r.snapshot)
+	codec.Int(c, &r.flags)
+	version2 := r.flags&isVersion2 != 0
 	for _, counter := range []*uint64{&r.id, &r.next, &r.first, &r.sequence, &r.dropped, &r.lastLetter} {
 		codec.Int(c, counter)
 	}
@@ -25,16 +34,35 @@ func (r *record) fields(c *codec.Codec) {
 		if c.Decoding {
 			r.items[i] = &item{}
 		}
-		r.items[i].fields(c)
+		r.items[i].fields(c, version2)
 	}
 	for _, letters := range []*[]uint64{&r.addedLetters, &r.removedLetters} {
 		for i := range codec.Len(c, letters, math.MaxInt) {
 			codec.Int(c, &(*letters)[i])
 		}
 	}
+	if version2 {
+		for i := range codec.Len(c, &r.steps, math.MaxInt) {
+			r.steps[i].fields(c)
+		}
+	}
 }
 
-func (it *item) fields(c *codec.Codec) {
+func (s *step) fields(c *codec.Codec) {
+	codec.Int(c, &s.kind)
+	codec.Int(c, &s.key)
+	codec.Int(c, &s.offset)
+	codec.Int(c, &s.due)
+	var previous uint64
+	for i := range codec.Len(c, &s.offsets, math.MaxInt) {
+		difference := s.offsets[i] - previous
+		codec.Int(c, &difference)
+		previous += difference
+		s.offsets[i] = previous
+	}
+}
+
+func (it *item) fields(c *codec.Codec, version2 bool) {
 	codec.Int(c, &it.Offset)
 	if codec.Int(c, &it.phase); it.phase == removed {
 		return
@@ -44,6 +72,10 @@ func (it *item) fields(c *codec.Codec) {
 	codec.Int(c, &it.Time)
 	codec.Int(c, &it.Letter)
 	codec.Int(c, &it.Deliveries)
+	if version2 {
+		codec.Int(c, &it.Losses)
+		codec.Int(c, &it.Waits)
+	}
 	switch it.phase {
 	case leased:
 		codec.Int(c, &it.duration)
@@ -51,7 +83,10 @@ func (it *item) fields(c *codec.Codec) {
 		codec.Int(c, &it.lease.request)
 		codec.Bool(c, &it.lease.lastDelivery)
 		codec.Bool(c, &it.lease.remote)
-	case retrying:
+		if version2 {
+			codec.Bool(c, &it.lease.revoked)
+		}
+	case retrying, postponed:
 		codec.Int(c, &it.duration)
 		codec.Int(c, &it.due)
 	case exhausted:
@@ -69,24 +104,26 @@ func (s *State) markChanged(it *item) {
 // Changes returns a record of the changes since the previous record, or nil if there are none.
 // Renewals of leases are not recorded.
 func (s *State) Changes() []byte {
-	if len(s.changed) == 0 && len(s.removedLetters) == 0 && s.counters == s.savedCounters {
+	if len(s.changed) == 0 && len(s.steps) == 0 && len(s.removedLetters) == 0 && s.counters == s.savedCounters {
 		return nil
 	}
-	return s.encode(record{counters: s.counters, items: s.changed, addedLetters: s.addedLetters, removedLetters: s.removedLetters})
+	return s.encode(record{counters: s.counters, items: s.changed, addedLetters: s.addedLetters, removedLetters: s.removedLetters, steps: s.steps})
 }
 
 // Snapshot returns a record that makes all earlier records unnecessary.
 func (s *State) Snapshot() []byte {
-	return s.encode(record{snapshot: true, counters: s.counters, items: bySequence(s.items), addedLetters: s.letters})
+	return s.encode(record{flags: isSnapshot, counters: s.counters, items: bySequence(s.items), addedLetters: s.letters, steps: s.waiting.snapshot()})
 }
 
 func (s *State) encode(r record) []byte {
 	c := codec.Codec{Data: make([]byte, 0, 32+32*len(r.items))}
+	r.flags |= isVersion2
 	r.fields(&c)
 	for _, it := range s.changed {
 		it.changed = false
 	}
 	s.savedCounters, s.changed, s.addedLetters, s.removedLetters = s.counters, nil, nil, nil
+	s.steps = nil
 	return c.Data
 }
 
@@ -100,14 +137,14 @@ func Restore(now int64, records [][]byte) (*State, error) {
 	for i, data := range records {
 		var r record
 		c := codec.Decoder(data)
-		if r.fields(c); !c.Done() {
+		if r.fields(c); !c.Done() || r.flags > isSnapshot|isVersion2 {
 			return nil, fmt.Errorf("record %d cannot be decoded", i)
 		}
-		if r.snapshot {
+		if r.flags&isSnapshot != 0 {
 			s = New(0, 0)
 		}
-		if s != nil {
-			s.apply(&r)
+		if s != nil && !s.apply(&r) {
+			return nil, fmt.Errorf("record %d does not follow from those before", i)
 		}
 	}
 	if s == nil {
@@ -116,11 +153,12 @@ func Restore(now int64, records [][]byte) (*State, error) {
 	var previous uint64
 	for _, it := range bySequence(s.items) {
 		first := s.addToIndexes(it)
-		if first == (it.phase == blocked) || it.phase > removed || it.Offset >= s.next || it.sequence == previous {
+		unreached := it.Offset >= s.next && it.Letter == 0 && !it.lease.revoked
+		if first == (it.phase == blocked) || it.phase >= phases || unreached || it.sequence == previous || it.sequence > s.sequence {
 			return nil, fmt.Errorf("offset %d is in an impossible state", it.Offset)
 		}
 		switch {
-		case it.phase == retrying:
+		case it.phase == retrying || it.phase == postponed:
 			it.due = min(it.due, now+it.duration)
 		case it.lease.remote:
 			it.due = now + it.duration
@@ -130,11 +168,31 @@ func Restore(now int64, records [][]byte) (*State, error) {
 		s.enqueue(it)
 		previous = it.sequence
 	}
+	if err := s.checkWaiting(); err != nil {
+		return nil, err
+	}
 	s.savedCounters, s.removedLetters = s.counters, nil
 	return s, nil
 }
 
-func (s *State) apply(r *record) {
+func (s *State) checkWaiting() error {
+	if _, highest := s.waiting.bounds(); s.waiting.count() > 0 && highest >= s.next {
+		return fmt.Errorf("offset %d waits, but the group has not reached it", highest)
+	}
+	for key, offsets := range s.waiting.backlogs { // any order: one error for all
+		hasOtherKey := func(offset uint64) bool { return s.items[offset] != nil && s.items[offset].Key != key }
+		if len(s.keys[key]) == 0 || slices.ContainsFunc(offsets, hasOtherKey) {
+			return errors.New("a backlog does not belong to its key")
+		}
+	}
+	return nil
+}
+
+// IsSnapshot reports whether a record is the result of Snapshot.
+func IsSnapshot(record []byte) bool { return len(record) > 0 && record[0]&isSnapshot != 0 }
+
+// apply makes the changes of a record, and reports whether they were possible.
+func (s *State) apply(r *record) bool {
 	s.counters = r.counters
 	for _, it := range r.items {
 		if it.phase == removed {
@@ -147,4 +205,10 @@ func (s *State) apply(r *record) {
 	for _, letter := range r.removedLetters {
 		s.Discard(letter)
 	}
+	for _, step := range r.steps {
+		if !s.waiting.apply(step) {
+			return false
+		}
+	}
+	return true
 }

@@ -12,49 +12,16 @@ const MaxConsumers = 10_000
 // LeaseLost is the reason of a delivery whose lease has expired.
 const LeaseLost = "pubsub: lease lost"
 
-// A Request of a consumer reports on all leases that the consumer knows of. If it leaves out a
-// lease of an earlier request, that lease ends and does not count as a delivery. So requests and
-// their responses may be lost, repeated and reordered.
-type Request struct {
-	Consumer uint64 // a random number for each call of Consume
-	Number   uint64 // from 1, increases with each request of the consumer
-	Reports  []Report
-	Leave    bool // this is the last request
-
-	Lease         int64 // the length of leases
-	MaxDeliveries int
-	Remote        bool // the consumer can outlive the process of the broker
-}
-
-// A LeaseID identifies one of the leases of a consumer.
-type LeaseID struct {
-	Offset  uint64
-	Request uint64 // the number of the request for which it was granted
-}
-
-// A Report says what has become of a leased message.
-type Report struct {
-	LeaseID
-	Outcome Outcome
-	Delay   int64  // for Retry
-	Reason  string // for Retry and GiveUp
-}
-
-// An Outcome is the state of a handler.
-type Outcome uint8
-
-const (
-	Running Outcome = iota // renew the lease
-	Overdue                // the handler still runs, but let the lease expire
-	Done                   // settle the message
-	Retry                  // deliver the message again after a delay
-	GiveUp                 // make the message a dead letter
-)
-
 type lease struct {
 	consumer, request uint64
 	lastDelivery      bool // the message is exhausted if this delivery fails
 	remote            bool
+	revoked           bool // the message leaves the window when the lease ends
+
+	// These fields are not in the journal.
+	suspect    bool   // the message had Losses when the lease began
+	overdue    bool   // the consumer lives, and lets the lease expire
+	reportedIn uint64 // the latest request that has reported on the lease
 }
 
 type consumer struct {
@@ -62,7 +29,11 @@ type consumer struct {
 	expires int64
 	left    bool
 	leases  map[uint64]*item // by offset
+
+	lastGrant uint64 // the highest number of a request that got a lease
 }
+
+func (c *consumer) isPresent(now int64) bool { return !c.left && now < c.expires }
 
 func (s *State) consumer(id uint64) *consumer {
 	if s.consumers[id] == nil {
@@ -85,56 +56,106 @@ func (s *State) Admit(now int64, id uint64) bool {
 }
 
 // Report applies the reports of a request. It returns the reported leases that had already
-// ended.
+// ended, or that it does not renew.
 func (s *State) Report(now int64, r *Request) (lost []LeaseID) {
 	s.Tick(now)
 	c := s.consumer(r.Consumer)
 	if r.Number > c.request {
 		c.request, c.expires, c.left = r.Number, now+r.Lease, r.Leave
 	}
-	unreported := maps.Clone(c.leases)
 	for _, report := range r.Reports {
 		it := c.leases[report.Offset]
 		if it == nil || it.lease.request != report.Request {
 			lost = append(lost, report.LeaseID)
 			continue
 		}
-		delete(unreported, it.Offset)
-		switch report.Outcome {
-		case Running:
+		it.lease.reportedIn = max(it.lease.reportedIn, r.Number)
+		switch {
+		case report.Outcome >= Done:
+			s.suspects.clear(it)
+			s.endLease(now, it, report)
+		case report.Outcome == Overdue:
+			it.lease.overdue = true
+		case it.lease.revoked:
+			lost = append(lost, report.LeaseID)
+		default:
 			it.due = now + it.duration
 			heap.Fix(&s.timers, it.heapIndex)
-		case Done:
-			s.remove(it)
-		case Retry, GiveUp:
-			s.fail(now, it, report)
 		}
 	}
-	for _, it := range bySequence(unreported) {
-		if it.lease.request < r.Number {
-			it.Deliveries--
-			s.move(it, ready)
-			s.dropIfDeleted(it)
-		}
+	if r.Keep < c.lastGrant {
+		s.releaseUnreported(c, r)
 	}
 	return lost
 }
 
-// fail ends a lease whose delivery has failed.
-func (s *State) fail(now int64, it *item, report Report) {
-	s.lastError = report.Reason
-	switch {
-	case report.Outcome == GiveUp || it.lease.lastDelivery:
-		it.Reason = report.Reason
-		s.move(it, exhausted)
-	case report.Delay > 0:
-		it.duration = min(report.Delay, math.MaxInt64/4) // 73 years; the sum must not overflow
-		it.due = now + it.duration
-		s.move(it, retrying)
-	default:
-		s.move(it, ready)
+// releaseUnreported ends the leases that a consumer does not have.
+func (s *State) releaseUnreported(c *consumer, r *Request) {
+	unreported := map[uint64]*item{}
+	for offset, it := range c.leases { // any order: sorted below
+		if r.Keep < it.lease.request && it.lease.request < r.Number && it.lease.reportedIn < r.Number {
+			unreported[offset] = it
+		}
 	}
+	for _, it := range bySequence(unreported) {
+		if it.lease.revoked {
+			s.remove(it)
+			continue
+		}
+		it.Deliveries--
+		s.move(it, ready)
+		s.dropIfDeleted(it)
+	}
+}
+
+// endLease applies the result of a delivery.
+func (s *State) endLease(now int64, it *item, report Report) {
+	if report.Outcome == Done || it.lease.revoked {
+		s.remove(it)
+		return
+	}
+	next := retrying
+	switch report.Outcome {
+	case Postponed:
+		it.Deliveries--
+		next = postponed
+	case Rejected:
+		it.Deliveries--
+		it.Waits++
+	default:
+		it.Waits = 0
+		if report.Outcome == GiveUp || it.lease.lastDelivery {
+			it.Reason, next = report.Reason, exhausted
+		}
+	}
+	if next != exhausted && report.Delay <= 0 {
+		next = ready
+	}
+	it.duration = min(report.Delay, math.MaxInt64/4) // 73 years; the sum must not overflow
+	it.due = now + it.duration
+	s.lastError = report.Reason
+	s.move(it, next)
 	s.dropIfDeleted(it)
+}
+
+// expire ends a lease that was not renewed.
+func (s *State) expire(now int64, it *item) {
+	if !it.lease.overdue {
+		it.Losses++
+		s.suspects.cleared = 0
+	}
+	s.endLease(now, it, Report{Outcome: Retry, Reason: LeaseLost})
+	if len(s.losses) < MaxReports {
+		s.losses = append(s.losses, it.Message)
+	}
+}
+
+// Losses returns the messages whose leases have expired since the previous call. Those that are
+// exhausted have a Reason.
+func (s *State) Losses() []Message {
+	losses := s.losses
+	s.losses = nil
+	return losses
 }
 
 // IsLatest reports whether the consumer may still wait for the response to this request.
@@ -144,16 +165,17 @@ func (s *State) IsLatest(r *Request) bool {
 }
 
 // Peek returns the message that Grant would lease.
-func (s *State) Peek() (m Message, ok bool) {
-	if len(s.ready) == 0 {
+func (s *State) Peek(now int64, r *Request) (m Message, ok bool) {
+	it, _ := s.nextFor(now, r)
+	if it == nil {
 		return m, false
 	}
-	return s.ready[0].Message, true
+	return it.Message, true
 }
 
 // Grant leases the message that Peek has returned, and returns the number of the delivery.
 func (s *State) Grant(now int64, r *Request) int {
-	it := s.ready[0]
+	it, _ := s.nextFor(now, r)
 	it.Deliveries++
 	it.lease = lease{consumer: r.Consumer, request: r.Number, lastDelivery: it.Deliveries >= r.MaxDeliveries, remote: r.Remote}
 	it.due, it.duration = now+r.Lease, r.Lease
@@ -165,7 +187,7 @@ func (s *State) Grant(now int64, r *Request) int {
 func (s *State) Tick(now int64) {
 	for s.Due() <= now {
 		if it := s.timers[0]; it.phase == leased {
-			s.fail(now, it, Report{Outcome: Retry, Reason: LeaseLost})
+			s.expire(now, it)
 		} else {
 			s.move(it, ready)
 		}

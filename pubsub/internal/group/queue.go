@@ -6,7 +6,7 @@ import (
 	"slices"
 )
 
-// A queue is a heap of ready messages by sequence, or of other messages by due.
+// A queue is a heap of ready messages by Losses and sequence, or of other messages by due.
 type queue []*item
 
 func (q queue) Len() int { return len(q) }
@@ -14,6 +14,9 @@ func (q queue) Len() int { return len(q) }
 func (q queue) Less(i, j int) bool {
 	if q[i].phase != ready && q[i].due != q[j].due {
 		return q[i].due < q[j].due
+	}
+	if q[i].phase == ready && q[i].Losses != q[j].Losses {
+		return q[i].Losses < q[j].Losses
 	}
 	return q[i].sequence < q[j].sequence
 }

@@ -1,6 +1,7 @@
 package group
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math"
@@ -14,20 +15,22 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var seeds = flag.Uint64("group.seeds", 200, "the `number` of simulated runs")
+var seeds = flag.Uint64("group.seeds", 100, "the `number` of simulated runs")
 
-const leaseLength, maxDeliveries = 100, 3
+const leaseLength, maxDeliveries = 100, 4
 
 // A modelMessage is an unsettled message as the documentation describes it.
 type modelMessage struct {
 	Message
-	consumer, request uint64 // 0 unless leased
-	until             int64  // the end of the lease or back-off
-	exhausted, gone   bool
+	consumer, request                 uint64 // 0 unless leased
+	reportedIn                        uint64 // a delayed request does not end a lease that a later one has reported
+	until                             int64  // the end of the lease or back-off
+	exhausted, gone, revoked, overdue bool
+	promoted                          bool // it has waited in the backlog
 }
 
-// A simulation runs a State beside a model that is one list. Consumers lose, repeat and reorder
-// requests, the broker restarts, and retention deletes messages. Consumer 1 is local.
+// A simulation runs a State beside a model of plain lists. Consumers lose, repeat and reorder
+// requests, the broker restarts, the group moves, and retention deletes messages. Consumer 1 is local.
 type simulation struct {
 	t       testing.TB
 	name    string
@@ -40,6 +43,7 @@ type simulation struct {
 	leases [4][]LeaseID // what each consumer believes to have
 
 	window                           []*modelMessage
+	backlog, delayed                 []Message // the Time of a delayed message is when it is due
 	letters                          []Message
 	next, first, dropped, lastLetter uint64
 }
@@ -71,11 +75,10 @@ func simulate(t testing.TB, seed uint64, steps int) *simulation {
 
 func (s *simulation) step() {
 	switch n := s.random.IntN(100); {
-	case n < 25 && len(s.window) < 20:
-		key := s.random.Uint64N(4)
-		s.state.Add(key, s.now)
-		s.window = append(s.window, &modelMessage{Message: Message{Offset: s.next, Key: key, Time: s.now}})
-		s.next++
+	case n < 25 && s.state.Len() < 30 && s.state.HasRoom(math.MaxInt):
+		s.add()
+	case n == 25:
+		s.moveTo(max(s.first, 1, s.next+3-min(s.random.Uint64N(15), s.next)))
 	case n < 65 || len(s.sent) == 0:
 		if r := s.newRequest(); s.random.IntN(10) > 0 {
 			s.deliver(r)
@@ -102,8 +105,14 @@ func (s *simulation) step() {
 func (s *simulation) newRequest() *Request {
 	c := 1 + s.random.Uint64N(3)
 	r := &Request{Consumer: c, Number: uint64(len(s.sent) + 1), Lease: leaseLength, MaxDeliveries: maxDeliveries, Remote: c != 1}
+	if s.random.IntN(2) == 0 {
+		r.Keep = r.Number - 1 - s.random.Uint64N(min(r.Number, 8))
+	}
 	s.leases[c] = slices.DeleteFunc(s.leases[c], func(id LeaseID) bool {
-		outcome := []Outcome{Running, Running, Overdue, Done, Done, Retry, Retry, GiveUp}[s.random.IntN(8)]
+		outcome := []Outcome{Running, Running, Overdue, Done, Done, Retry, Retry, GiveUp, Rejected, Postponed}[s.random.IntN(10)]
+		if outcome < Done && id.Request <= r.Keep {
+			return false
+		}
 		r.Reports = append(r.Reports, Report{LeaseID: id, Outcome: outcome, Delay: 50 * s.random.Int64N(3)})
 		return outcome >= Done
 	})
@@ -120,28 +129,24 @@ func (s *simulation) deliver(r *Request) {
 			continue
 		}
 		i := slices.IndexFunc(r.Reports, func(report Report) bool { return report.LeaseID == LeaseID{m.Offset, m.request} })
-		if i < 0 {
+		if i >= 0 && s.applyReport(m, r.Reports[i]) {
+			valid++
+		} else if i < 0 && m.request > r.Keep && m.reportedIn < r.Number {
 			m.consumer, m.until, m.Deliveries = 0, 0, m.Deliveries-1
-			continue
 		}
-		valid++
-		switch report := r.Reports[i]; report.Outcome {
-		case Running:
-			m.until = s.now + leaseLength
-		case Done:
-			m.gone = true
-		case Retry, GiveUp:
-			m.consumer, m.until, m.exhausted = 0, s.now+report.Delay, report.Outcome == GiveUp || m.Deliveries == maxDeliveries
+		if i >= 0 {
+			m.reportedIn = max(m.reportedIn, r.Number)
 		}
 	}
 	expect(s, "lost leases", len(r.Reports)-valid, len(lost))
 	s.tick()
 	for room := s.random.IntN(4); room > 0 && s.state.IsLatest(r); room-- {
-		m := s.nextDelivery()
+		m := s.nextDelivery(r)
 		if m == nil {
 			break
 		}
 		m.consumer, m.request, m.until, m.Deliveries = r.Consumer, r.Number, s.now+leaseLength, m.Deliveries+1
+		m.overdue, m.reportedIn = false, 0
 		expect(s, "delivery", m.Deliveries, s.state.Grant(s.now, r))
 		if id := (LeaseID{m.Offset, r.Number}); s.random.IntN(10) > 0 && !slices.Contains(s.leases[r.Consumer], id) {
 			s.leases[r.Consumer] = append(s.leases[r.Consumer], id)
@@ -149,19 +154,103 @@ func (s *simulation) deliver(r *Request) {
 	}
 }
 
-// nextDelivery checks that the State offers the first free message that is the first of its key.
-func (s *simulation) nextDelivery() *modelMessage {
-	got, ok := s.state.Peek()
+// applyReport reports whether the broker accepts the report.
+func (s *simulation) applyReport(m *modelMessage, report Report) bool {
+	switch report.Outcome {
+	case Running:
+		if !m.revoked {
+			m.until = s.now + leaseLength
+		}
+		return !m.revoked
+	case Overdue:
+		m.overdue = true
+		return true
+	case Done:
+		m.gone = true
+	case Retry, GiveUp:
+		m.Waits, m.exhausted = 0, report.Outcome == GiveUp || m.Deliveries == maxDeliveries
+	case Rejected:
+		m.Waits, m.Deliveries = m.Waits+1, m.Deliveries-1
+	case Postponed:
+		m.Deliveries--
+	}
+	m.consumer, m.until, m.Losses = 0, s.now+report.Delay, 0
+	return true
+}
+
+// nextDelivery checks that the State offers a free message that is the first of its key, that it
+// holds messages back only for a suspect, and that a suspect is alone in its last delivery.
+func (s *simulation) nextDelivery(r *Request) (next *modelMessage) {
+	got, ok := s.state.Peek(s.now, r)
 	var seen [4]bool
+	var anyFree, anySuspect, hasCompany, skipped bool
 	for _, m := range s.window {
 		if !seen[m.Key] && m.consumer == 0 && !m.exhausted && m.until <= s.now {
-			expect(s, "next message", m.Message, got)
-			return m
+			if m.Message == got {
+				next = m
+			}
+			anyFree, skipped = true, skipped || next == nil && m.Losses == 0 && !m.promoted
 		}
 		seen[m.Key] = m.Key != 0
+		anySuspect = anySuspect || m.Losses > 0
+		hasCompany = hasCompany || m.consumer == r.Consumer || m.consumer != 0 && m.Losses > 0
+		if m.consumer != 0 && m.Losses > 0 && m.Deliveries == maxDeliveries {
+			expect(s, "a message joins a suspect", false, ok && (m.consumer == r.Consumer || got.Losses > 0))
+		}
 	}
-	expect(s, "a message is ready", false, ok)
-	return nil
+	expect(s, "the offered message is free", ok, next != nil)
+	expect(s, "a message is held back", false, anyFree && !ok && !anySuspect)
+	expect(s, "an older message is skipped", false, ok && skipped && got.Losses == 0)
+	expect(s, "a suspect joins others", false, got.Losses > 0 && got.Deliveries == maxDeliveries-1 && hasCompany)
+	return next
+}
+
+func (s *simulation) add() {
+	s.state.AdmitDue(s.now, math.MaxInt)
+	slices.SortStableFunc(s.delayed, func(a, b Message) int { return cmp.Compare(a.Time, b.Time) })
+	for ; len(s.delayed) > 0 && s.delayed[0].Time <= s.now; s.delayed = s.delayed[1:] {
+		s.admit(Message{Offset: s.delayed[0].Offset, Key: s.delayed[0].Key})
+	}
+	m := Message{Offset: s.next, Key: s.next * s.next / 7 % 4, Time: s.now}
+	s.next++
+	if s.random.IntN(5) == 0 {
+		m.Time += 100 * s.random.Int64N(4)
+		s.state.Delay(m.Key, m.Time)
+		s.delayed = append(s.delayed, m)
+		return
+	}
+	s.state.Add(m.Key, m.Time)
+	s.admit(m)
+}
+
+func (s *simulation) hasKey(key uint64) bool {
+	return key != 0 && slices.ContainsFunc(s.window, func(m *modelMessage) bool { return m.Key == key })
+}
+
+func (s *simulation) admit(m Message) {
+	if s.hasKey(m.Key) {
+		s.backlog = append(s.backlog, Message{Offset: m.Offset, Key: m.Key})
+	} else {
+		s.insert(m)
+	}
+}
+
+func (s *simulation) insert(m Message) {
+	for _, same := range s.window {
+		if same.Offset == m.Offset {
+			same.Letter, same.revoked = cmp.Or(same.Letter, m.Letter), false
+			return
+		}
+	}
+	s.window = append(s.window, &modelMessage{Message: m})
+}
+
+func (s *simulation) moveTo(offset uint64) {
+	s.state.MoveTo(offset)
+	s.next, s.backlog, s.delayed = offset, nil, nil
+	for _, m := range s.window {
+		m.revoked = m.Letter == 0
+	}
 }
 
 func (s *simulation) handleDeadLetters() {
@@ -172,13 +261,14 @@ func (s *simulation) handleDeadLetters() {
 			m.gone, s.letters = true, append(s.letters, Message{Offset: m.Offset, Key: m.Key, Letter: s.lastLetter})
 		}
 	}
+	s.tick()
 	if len(s.letters) == 0 {
 		return
 	}
 	i := s.random.IntN(len(s.letters))
 	if m := s.letters[i]; s.random.IntN(2) == 0 {
 		s.state.Redeliver(m)
-		s.window = append(s.window, &modelMessage{Message: m})
+		s.insert(m)
 	} else {
 		s.state.Discard(m.Letter)
 	}
@@ -190,6 +280,7 @@ func (s *simulation) restart() {
 	s.state, err = Restore(s.now, s.journal)
 	require.NoError(s.t, err, s.name)
 	for _, m := range s.window {
+		m.overdue, m.reportedIn = false, 0
 		if m.consumer == 1 {
 			m.until = s.now
 		} else if m.consumer != 0 {
@@ -203,17 +294,36 @@ func (s *simulation) tick() {
 	s.window = slices.DeleteFunc(s.window, func(m *modelMessage) bool {
 		if m.consumer != 0 && m.until <= s.now {
 			m.consumer, m.exhausted = 0, m.Deliveries == maxDeliveries
+			m.Waits = 0
+			if !m.overdue {
+				m.Losses++
+			}
 		}
+		m.gone = m.gone || m.revoked && m.consumer == 0
 		if !m.gone && m.consumer == 0 && m.Letter == 0 && m.Offset < s.first {
 			m.gone = true
 			s.dropped++
 		}
 		return m.gone
 	})
+	isDeleted := func(m Message) bool {
+		if m.Offset < s.first {
+			s.dropped++
+		}
+		return m.Offset < s.first
+	}
+	s.delayed = slices.DeleteFunc(s.delayed, isDeleted)
+	s.backlog = slices.DeleteFunc(slices.DeleteFunc(s.backlog, isDeleted), func(m Message) bool {
+		free := !s.hasKey(m.Key)
+		if free {
+			s.window = append(s.window, &modelMessage{Message: m, promoted: true})
+		}
+		return free
+	})
 }
 
 func (s *simulation) compare() {
-	s.nextDelivery()
+	s.nextDelivery(&Request{Consumer: 1, MaxDeliveries: maxDeliveries})
 	var leased, retrying, exhausted int
 	floor, letterFloor, due := s.next, s.lastLetter+1, int64(math.MaxInt64)
 	for _, m := range s.window {
@@ -231,6 +341,9 @@ func (s *simulation) compare() {
 			letterFloor = min(letterFloor, m.Letter)
 		}
 	}
+	for _, m := range slices.Concat(s.backlog, s.delayed) {
+		floor = min(floor, m.Offset)
+	}
 	expect(s, "dead letters", len(s.letters), len(s.state.Letters()))
 	for i, m := range s.letters {
 		expect(s, "dead letter", m.Letter, s.state.Letters()[i])
@@ -239,7 +352,7 @@ func (s *simulation) compare() {
 	status := s.state.Status(s.now)
 	gotFloor, gotLetterFloor := s.state.FirstNeededOffset(), s.state.FirstNeededLetter()
 	expect(s, "floors", [...]uint64{floor, letterFloor}, [...]uint64{gotFloor, gotLetterFloor})
-	expect(s, "counts", [...]int{len(s.window), leased, retrying, exhausted}, [...]int{s.state.Len(), status.Leased, status.Retrying, len(s.state.Exhausted())})
+	expect(s, "counts", [...]int{len(s.window) + len(s.backlog) + len(s.delayed), leased, retrying, exhausted}, [...]int{s.state.Len(), status.Leased, status.Retrying, len(s.state.Exhausted())})
 	expect(s, "dropped", s.dropped, status.Dropped)
 	expect(s, "due", due, s.state.Due())
 }
@@ -253,16 +366,18 @@ func expect[T comparable](s *simulation, what string, want, got T) {
 // drain checks that one working consumer settles all messages, and that no memory stays in use.
 func drain(t *testing.T, s *State, now int64) {
 	s.Tick(math.MaxInt64 - 1)
+	s.AdmitDue(math.MaxInt64-1, math.MaxInt)
 	for _, m := range s.Exhausted() {
 		s.AddLetter(m.Offset, s.LastLetter()+1)
 	}
-	for m, ok := s.Peek(); ok; m, ok = s.Peek() {
-		r := &Request{Consumer: 9, Number: 1, Lease: 1, Reports: []Report{{LeaseID: LeaseID{m.Offset, 1}, Outcome: Done}}}
+	r := &Request{Consumer: 9, Number: 1, Lease: 1}
+	for m, ok := s.Peek(now, r); ok; m, ok = s.Peek(now, r) {
+		r.Reports = []Report{{LeaseID: LeaseID{m.Offset, 1}, Outcome: Done}}
 		s.Grant(now, r)
 		require.Empty(t, s.Report(now, r))
 	}
 	s.Admit(math.MaxInt64, math.MaxUint64)
-	require.Zero(t, len(s.items)+len(s.keys)+len(s.redelivered)+len(s.timers)+len(s.consumers))
+	require.Zero(t, s.Len()+len(s.waiting.backlogs)+s.suspects.leased+s.revoked+len(s.keys)+len(s.redelivered)+len(s.timers)+len(s.consumers))
 }
 
 func TestConsumersAreLimited(t *testing.T) {

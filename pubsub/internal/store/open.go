@@ -1,15 +1,15 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/internal/disk"
+	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/internal/segment"
 )
 
@@ -29,22 +29,35 @@ func OpenOrCreate(config Config) (*Store, error) {
 	if err := removeAndSync(config.FS, config.Dir, found.Removable); err != nil {
 		return nil, err
 	}
-	return start(config, func(s *Store) error { return s.beginFile(0) })
+	return start(config, func(s *Store) error {
+		s.id = rng.Uint64()
+		return s.beginFile(0)
+	})
 }
 
-// Delete deletes the directory of a Store that is not open, if it exists.
-func Delete(fsys disk.FS, dir string) error {
+// Delete deletes the files of a Store that is not open, and its directory if that is then empty.
+func Delete(fsys disk.Tree, dir string) error {
 	names, err := fsys.List(dir)
-	if err == nil {
-		err = removeAndSync(fsys, dir, names)
-	}
-	if err == nil {
-		err = fsys.Remove(dir)
-	}
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
+	} else if err != nil {
+		return err
 	}
-	return err
+	found := segment.FindFiles(names)
+	own := slices.Concat(found.Removable, found.Spares)
+	for _, number := range found.Segments {
+		own = append(own, segment.Name(number))
+	}
+	if err := removeAndSync(fsys, dir, own); err != nil {
+		return err
+	}
+	if dirs, err := fsys.ListDirs(dir); err != nil || len(dirs) > 0 || len(own) < len(names) {
+		return err
+	}
+	if err := fsys.Remove(dir); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 // removeAndSync removes files from a directory, and syncs the directory.
@@ -65,7 +78,7 @@ func start(config Config, prepare func(*Store) error) (*Store, error) {
 		config:   config,
 		wake:     make(chan struct{}, 1),
 		stopped:  make(chan struct{}),
-		writer:   segment.NewWriter(segment.WriterConfig{FS: config.FS, Dir: config.Dir, Kind: kind, SegmentSize: config.SegmentSize}, nil),
+		writer:   segment.NewWriter(segment.WriterConfig{FS: config.FS, Dir: config.Dir, Kind: kind, SegmentSize: min(config.SegmentSize, firstFileSize)}, nil),
 		unsynced: index{next: 1},
 	}
 	if err := prepare(s); err != nil {
@@ -88,87 +101,57 @@ func (s *Store) recoverFiles() error {
 		return s.corrupt(found.Segments[0]-1, 0, "the file is missing")
 	}
 	for _, number := range found.Segments {
-		if err := s.readHeader(number); err != nil {
+		f, err := s.readHeader(number)
+		if err != nil {
 			return err
 		}
+		s.addFile(f)
 	}
 	last := s.last()
-	x, scanner, size, err := s.scan(last)
+	c, err := s.scan(last, nil, nil)
 	if err != nil {
 		return err
 	}
-	if _, lost := scanner.CheckRest(); lost != "" {
-		return s.corrupt(last.number, scanner.Offset, lost)
+	if c.lost != "" {
+		return s.corrupt(last.number, c.index.end, c.lost)
 	}
-	last.index, s.unsynced = x, *x
+	last.index, s.unsynced = c.index, *c.index
+	s.current, s.id, s.torn = last, last.storeID, c.torn
+	if damage := c.index.damage(); len(damage) > 0 {
+		s.damage = s.path(last.number) + ": " + damage[0].Reason
+	}
 	// The previous process may have ended before it synced the name of the last file.
 	if err := removeAndSync(s.config.FS, s.config.Dir, found.Removable); err != nil {
 		return err
 	}
-	if err := s.writer.Resume(last.number, size, scanner); err != nil {
+	if err := s.writer.Resume(last.number, int64(len(c.data)), c.scanner); err != nil {
 		return err
 	}
 	return s.writeEmptyRecord()
 }
 
-// readHeader adds a file to the list.
-func (s *Store) readHeader(number uint64) error {
+func (s *Store) readHeader(number uint64) (*file, error) {
 	data, err := s.readFile(number, 0, segment.HeaderSize)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	header, _, wrong := segment.DecodeHeader(data, kind, number)
-	if header.OtherVersion {
-		return fmt.Errorf("%w: %s: %s", ErrNewerFormat, s.path(number), wrong)
+	h, err := s.decodeHead(data, number)
+	if err != nil {
+		return nil, err
 	}
-	if wrong != "" {
-		return s.corrupt(number, 0, wrong)
-	}
-	if v := binary.LittleEndian.Uint64(header.Info); v > version {
-		return fmt.Errorf("%w: %s has version %d, this program knows version %d", ErrNewerFormat, s.path(number), v, version)
-	}
-	s.addFile(&file{
-		number:       number,
-		first:        binary.LittleEndian.Uint64(header.Info[8:]),
-		previousTime: int64(binary.LittleEndian.Uint64(header.Info[16:])),
-	}, header.PrevEnd)
-	return nil
+	return h.file(), nil
 }
 
-// addFile adds a file to the list. The records of the file before end at previousEnd.
-func (s *Store) addFile(f *file, previousEnd int64) {
+// addFile adds a file to the list.
+func (s *Store) addFile(f *file) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if len(s.files) > 0 {
-		s.last().size = previousEnd
-		s.bytes += previousEnd
+		s.last().size = f.previousEnd
+		s.bytes += f.previousEnd
 	}
 	f.listedAt = time.Now()
 	s.files = append(s.files, f)
-}
-
-// scan reads a whole file, and indexes the entries up to the first invalid record.
-func (s *Store) scan(f *file) (x *index, scanner *segment.Scanner, size int64, err error) {
-	data, err := s.readFile(f.number, 0, math.MaxInt32)
-	if err != nil {
-		return nil, nil, 0, err
-	}
-	header, crc, wrong := segment.DecodeHeader(data, kind, f.number)
-	if wrong != "" {
-		return nil, nil, 0, s.corrupt(f.number, 0, wrong)
-	}
-	data = data[:len(data)&^(segment.RecordAlign-1)] // a record without its padding is incomplete
-	x, scanner = f.emptyIndex(), segment.NewScanner(data, header, crc)
-	for {
-		from := scanner.Offset
-		payload, ok := scanner.Next()
-		if !ok {
-			return x, scanner, int64(len(data)), nil
-		}
-		if len(payload) >= timeSize {
-			x.add(from, scanner.Offset, int64(binary.LittleEndian.Uint64(payload)))
-		}
-	}
 }
 
 // readFile returns the bytes between two positions, or fewer if the file ends before.

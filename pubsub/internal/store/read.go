@@ -1,9 +1,9 @@
 package store
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"sort"
 
 	"github.com/parley-go/parley/internal/segment"
@@ -36,45 +36,81 @@ func (s *Store) readBlocks(offset uint64, readAhead int64) ([]Entry, error) {
 	if err != nil {
 		return nil, s.preferErrDeleted(err, offset)
 	}
-	if offset >= x.next {
-		return nil, s.damaged(f, x.end, offset)
+	entries, err := s.readIndexed(f, x, offset, readAhead)
+	if errors.Is(err, errNewDamage) {
+		var c *scan
+		if c, err = s.scan(f, s.fileAfter(f), nil); err == nil {
+			entries, err = s.readIndexed(f, c.index, offset, 0)
+			entries = slices.DeleteFunc(entries, func(e Entry) bool { return e.Offset >= x.next }) // not synced
+		}
 	}
-	i := sort.Search(len(x.blocks), func(i int) bool { return x.blocks[i].offset > offset })
-	from, to := x.blocks[i-1], block{position: x.end, offset: x.next}
-	for i < len(x.blocks) && x.blocks[i].position < from.position+readAhead {
-		i++
-	}
-	if i < len(x.blocks) {
-		to = x.blocks[i]
-	}
-	data, err := s.readFile(f.number, from.position, to.position)
 	if err != nil {
 		return nil, s.preferErrDeleted(err, offset)
+	}
+	return entries, nil
+}
+
+var errNewDamage = errors.New("the file has changed since it was indexed")
+
+func (s *Store) readIndexed(f *file, x *index, offset uint64, readAhead int64) ([]Entry, error) {
+	if offset >= x.next {
+		_, next := s.Bounds()
+		if following := s.fileAfter(f); following != nil {
+			next = following.first
+		}
+		return nil, s.damaged(f, x.end, offset, next)
+	}
+	i := sort.Search(len(x.blocks), func(i int) bool { return x.blocks[i].offset > offset })
+	from := x.blocks[i-1]
+	if from.damaged {
+		return nil, s.damaged(f, from.position, offset, x.blockOrEnd(i).offset)
+	}
+	for i < len(x.blocks) && !x.blocks[i].damaged && x.blocks[i].position < from.position+readAhead {
+		i++
+	}
+	to := x.blockOrEnd(i)
+	data, err := s.readFile(f.number, from.position, to.position)
+	if err != nil {
+		return nil, err
 	}
 	entries := make([]Entry, 0, to.offset-from.offset)
 	for next := from.offset; next < to.offset; {
 		payload, rest, ok := segment.CutRecord(data)
-		if !ok && next <= offset {
-			return nil, s.damaged(f, to.position-int64(len(data)), offset)
-		}
-		if !ok {
+		e, isEntry := f.decodePayload(payload, next)
+		if !ok || e.Offset != next {
+			if next <= offset {
+				return nil, fmt.Errorf("%w: %w", s.damaged(f, to.position-int64(len(data)), offset, to.offset), errNewDamage)
+			}
 			break
 		}
-		if data = rest; len(payload) >= timeSize {
-			entries = append(entries, Entry{next, int64(binary.LittleEndian.Uint64(payload)), payload[timeSize:]})
+		if data = rest; isEntry {
+			entries = append(entries, e)
 			next++
 		}
 	}
 	return entries, nil
 }
 
-// damaged returns the error for an entry that cannot be read because of an invalid record.
-func (s *Store) damaged(f *file, position int64, offset uint64) error {
-	reason := fmt.Sprintf("offset %d cannot be read", offset)
-	if next := s.lastFileBefore(func(g *file) bool { return g.number > f.number+1 }); next != f {
-		reason += fmt.Sprintf(", the next file begins with offset %d", next.first)
+// A DamageError is the ErrCorrupt for entries that cannot be read.
+type DamageError struct {
+	error
+	Next uint64 // the offset behind the damage
+}
+
+// Unwrap returns an error that matches ErrCorrupt.
+func (e *DamageError) Unwrap() error { return e.error }
+
+func (s *Store) damaged(f *file, position int64, offset, next uint64) error {
+	reason := fmt.Sprintf("offset %d cannot be read, the damage ends before offset %d", offset, next)
+	return &DamageError{s.corrupt(f.number, position, reason), next}
+}
+
+// fileAfter returns the file that follows f, or nil.
+func (s *Store) fileAfter(f *file) *file {
+	if next := s.lastFileBefore(func(g *file) bool { return g.number > f.number+1 }); next.number == f.number+1 {
+		return next
 	}
-	return s.corrupt(f.number, position, reason)
+	return nil
 }
 
 // lastFileBefore returns the last file for which tooNew is false. If there is none, it returns
@@ -106,11 +142,14 @@ func (s *Store) indexOf(f *file) (*index, error) {
 	if x != nil {
 		return x, nil
 	}
-	x, _, _, err := s.scan(f)
+	c, err := s.scan(f, s.fileAfter(f), nil)
+	if err != nil {
+		return nil, err
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.index = x
-	return x, err
+	f.index = c.index
+	return c.index, nil
 }
 
 // Search returns the offset of the oldest entry with this time or a later one. If there is
@@ -135,26 +174,8 @@ func (s *Store) searchOnce(time int64) (uint64, error) {
 	}
 	offset := x.blocks[i-1].offset
 	entries, err := s.readBlocks(offset, 0)
-	return offset + uint64(sort.Search(len(entries), func(i int) bool { return entries[i].Time >= time })), err
-}
-
-// A Cursor reads single entries, and keeps the block that it read last. It is not safe for
-// concurrent use.
-type Cursor struct {
-	Store *Store
-	block []Entry
-}
-
-// Get returns an entry that has been synced. The caller must not change its data.
-func (c *Cursor) Get(offset uint64) (Entry, error) {
-	if len(c.block) == 0 || offset < c.block[0].Offset || offset > c.block[len(c.block)-1].Offset {
-		var err error
-		if c.block, err = c.Store.readBlocks(offset, 0); err != nil {
-			return Entry{}, err
-		}
-		if len(c.block) == 0 {
-			return Entry{}, fmt.Errorf("%w: %s ends before offset %d", ErrCorrupt, c.Store.config.Dir, offset)
-		}
+	if errors.Is(err, ErrCorrupt) {
+		return offset, nil // the damaged entry may have any time, so a reader must learn of it
 	}
-	return c.block[offset-c.block[0].Offset], nil
+	return offset + uint64(sort.Search(len(entries), func(i int) bool { return entries[i].Time >= time })), err
 }

@@ -1,12 +1,6 @@
 // Package store keeps a sequence of numbered entries in the segments of a directory. Package
 // pubsub uses one Store for each topic, and two for each group: its journal and its dead
 // letters.
-//
-// Each entry is one record of package segment. Its payload is the time in Unix nanoseconds,
-// followed by the data. A record without a payload only proves that the records before it
-// were synced. The info in the header of a segment has the version of the format, the offset
-// of the first entry, and the time of the entry before. All numbers have 8 bytes and are
-// little-endian.
 package store
 
 import (
@@ -28,17 +22,11 @@ var (
 	ErrNewerFormat = errors.New("pubsub: newer format")
 )
 
-const (
-	kind     = "PARLEYPS"
-	version  = 1 // also of the data that package pubsub puts into entries
-	timeSize = 8
-)
-
 // Config configures a Store.
 type Config struct {
 	FS          disk.FS      // the disk
 	Dir         string       // the directory, which only this Store uses
-	SegmentSize int64        // the smallest size of a file
+	SegmentSize int64        // the size up to which files grow from one to the next
 	Now         func() int64 // the wall clock, in Unix nanoseconds
 
 	// PauseWhenFull is for entries that depend on those before them. After a full disk has
@@ -56,11 +44,15 @@ type Entry struct {
 // A Store is safe for concurrent use. Readers see an entry only after it is synced.
 type Store struct {
 	config  Config
+	id      uint64
+	damage  string
+	torn    bool
 	wake    chan struct{} // there is a pending batch; closed by Close
 	stopped chan struct{} // the writing goroutine has ended
 
 	// These fields belong to the writing goroutine.
 	writer   *segment.Writer
+	current  *file // the last segment
 	unsynced index // the last segment, with the entries that are not synced yet
 	failure  error // why nothing can be written any more
 
@@ -77,8 +69,11 @@ type Store struct {
 
 // A file is a segment.
 type file struct {
-	number uint64
-	first  uint64 // the offset of the first entry
+	number      uint64
+	first       uint64 // the offset of the first entry
+	version     uint64
+	storeID     uint64
+	previousEnd int64 // where the records of the file before end
 
 	size     int64      // up to the end of the records; 0 for the last file; guarded by Store.mu
 	scanning sync.Mutex // held while the file is read to build the index
@@ -101,6 +96,7 @@ type block struct {
 	position int64
 	offset   uint64
 	time     int64
+	damaged  bool // its entries, which may be none, cannot be read
 }
 
 // blockSize is the size after which the next block begins.
@@ -108,11 +104,30 @@ const blockSize = 30 << 10
 
 // add notes an entry whose record lies between two positions.
 func (x *index) add(from, to, time int64) {
-	if len(x.blocks) == 0 || from-x.blocks[len(x.blocks)-1].position >= blockSize {
-		x.blocks = append(x.blocks, block{from, x.next, time})
+	if len(x.blocks) == 0 || x.endsWithDamage() || from-x.blocks[len(x.blocks)-1].position >= blockSize {
+		x.blocks = append(x.blocks, block{position: from, offset: x.next, time: time})
 	}
 	x.end, x.lastTime = to, time
 	x.next++
+}
+
+func (x *index) endsWithDamage() bool { return len(x.blocks) > 0 && x.blocks[len(x.blocks)-1].damaged }
+
+// blockOrEnd returns the block with this number, or the place behind the last block.
+func (x *index) blockOrEnd(i int) block {
+	if i < len(x.blocks) {
+		return x.blocks[i]
+	}
+	return block{position: x.end, offset: x.next}
+}
+
+func (x *index) damage() (all []Damage) {
+	for i, b := range x.blocks {
+		if b.damaged {
+			all = append(all, Damage{fmt.Sprintf("the record at byte %d is damaged", b.position), b.offset, x.blockOrEnd(i + 1).offset})
+		}
+	}
+	return all
 }
 
 func (f *file) emptyIndex() *index {
@@ -128,6 +143,15 @@ func (s *Store) path(number uint64) string {
 func (s *Store) corrupt(number uint64, position int64, reason string) error {
 	return fmt.Errorf("%w: %s at byte %d: %s", ErrCorrupt, s.path(number), position, reason)
 }
+
+// ID returns a number that is not 0, and differs from that of an earlier Store in the directory.
+func (s *Store) ID() uint64 { return s.id | 1 }
+
+// Damage describes the first damaged record that Open has passed over, if there is one.
+func (s *Store) Damage() string { return s.damage }
+
+// WasTorn reports whether Open has removed an incomplete write.
+func (s *Store) WasTorn() bool { return s.torn }
 
 // Bounds returns the offset of the oldest entry, and the offset after the newest.
 func (s *Store) Bounds() (first, end uint64) {

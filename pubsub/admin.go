@@ -1,0 +1,61 @@
+package pubsub
+
+import "context"
+
+var _, _ Admin = (*Log)(nil), (*Client)(nil)
+
+// ListTopics describes all topics, sorted by name.
+func (e *endpoint) ListTopics(ctx context.Context) (topics []Topic, err error) {
+	for after := ""; ; after = topics[len(topics)-1].Name {
+		r, err := e.call(ctx, &request{version: 2, op: opListTopics, topic: after})
+		if err != nil {
+			return nil, err
+		}
+		topics = append(topics, r.topics...)
+		if !r.more || len(r.topics) == 0 {
+			return topics, nil
+		}
+	}
+}
+
+// DeleteTopic deletes a topic with its messages, ids and groups. See [Admin] for details.
+func (e *endpoint) DeleteTopic(ctx context.Context, topic string) error {
+	_, err := e.call(ctx, &request{version: 2, op: opDeleteTopic, topic: topic})
+	return err
+}
+
+// MoveGroup makes a group continue at a position. See [Admin] for details.
+func (e *endpoint) MoveGroup(ctx context.Context, topic, group string, to Position) error {
+	start, err := positionOf(to)
+	if err != nil {
+		return err
+	}
+	_, err = e.call(ctx, &request{version: 2, op: opMoveGroup, topic: topic, group: group, from: start})
+	return err
+}
+
+// RedeliverAll gives all dead letters of a group to it again. See [Admin] for details.
+func (e *endpoint) RedeliverAll(ctx context.Context, topic, group string) (int, error) {
+	return e.removeDeadLetters(ctx, &request{version: 2, op: opRedeliverAll, topic: topic, group: group})
+}
+
+// DiscardAll removes all dead letters of a group. See [Admin] for details.
+func (e *endpoint) DiscardAll(ctx context.Context, topic, group string) (int, error) {
+	return e.removeDeadLetters(ctx, &request{version: 2, op: opDiscardAll, topic: topic, group: group})
+}
+
+// removeDeadLetters makes one request for each page, so that consumers can renew their leases
+// between them.
+func (e *endpoint) removeDeadLetters(ctx context.Context, q *request) (count int, err error) {
+	for {
+		r, err := e.call(ctx, q)
+		if err != nil {
+			return count, err
+		}
+		count += r.count
+		if !r.more {
+			return count, nil
+		}
+		q.groupID, q.from.offset = r.groupID, r.end
+	}
+}

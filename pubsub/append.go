@@ -1,0 +1,82 @@
+package pubsub
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/parley-go/parley/pubsub/internal/reserved"
+)
+
+var _, _ BatchAppender = (*Log)(nil), (*Client)(nil)
+
+// Append adds a message to a topic, and returns its offset when the message is on disk.
+// Concurrent calls for a topic share one sync. See [Broker] for details.
+func (e *endpoint) Append(ctx context.Context, topic, key string, value []byte, headers ...Header) (Offset, error) {
+	if err := CheckMessage(topic, key, value, headers...); err != nil {
+		return 0, err
+	}
+	b := body{key, headers, value}
+	q := &request{version: 1, op: opAppend, topic: topic, body: b.encode()}
+	if b.header(reserved.ID) != "" || b.header(reserved.DeliverAt) != "" {
+		q.version = 2 // an older server must refuse the message, because it would ignore the header
+	}
+	r, err := e.call(ctx, q)
+	return Offset(r.offset), err
+}
+
+// AppendBatch appends records in order, with one sync for about 256 KiB. See [BatchAppender] for details.
+func (e *endpoint) AppendBatch(ctx context.Context, topic string, records []Record) ([]Offset, error) {
+	if err := cmp.Or(CheckName("topic", topic), e.checkOpen(ctx)); err != nil {
+		return nil, err
+	}
+	for i, r := range records {
+		if err := CheckMessage(topic, r.Key, r.Value, r.Headers...); err != nil {
+			return nil, fmt.Errorf("%w (record %d)", err, i)
+		}
+	}
+	offsets := make([]Offset, 0, len(records))
+	for len(offsets) < len(records) {
+		bodies := encodePage(records[len(offsets):])
+		r, err := e.call(ctx, &request{version: 2, op: opAppendBatch, topic: topic, bodies: bodies})
+		if err != nil || len(r.offsets) != len(bodies) {
+			return offsets, cmp.Or(err, errMalformed)
+		}
+		offsets = append(offsets, r.offsets...)
+	}
+	return offsets, nil
+}
+
+// encodePage returns the bodies of as many records as fit into a request.
+func encodePage(records []Record) (bodies [][]byte) {
+	size := 0
+	for _, r := range records {
+		data := (&body{r.Key, r.Headers, r.Value}).encode()
+		bodies = append(bodies, data)
+		size += len(data) + entryOverhead
+		if size >= pageBytes {
+			break
+		}
+	}
+	return bodies
+}
+
+// append stores the messages that are no duplicates, and sets the offsets of all.
+func (t *topic) append(ctx context.Context, bodies [][]byte, offsets []Offset) error {
+	noRoom := t.makeRoom()
+	if slices.ContainsFunc(bodies, func(data []byte) bool { return idOf(data) != "" }) {
+		return t.appendWithIDs(ctx, bodies, offsets, noRoom)
+	}
+	if noRoom != nil {
+		return noRoom
+	}
+	last, err := t.messages.Add(ctx, bodies...).Plus(len(bodies) - 1).Wait(ctx)
+	if err != nil {
+		return fmt.Errorf("pubsub: append to %q: %w", t.name, err)
+	}
+	for i := range offsets {
+		offsets[len(offsets)-1-i] = Offset(last) - Offset(i)
+	}
+	return nil
+}

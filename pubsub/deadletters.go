@@ -1,0 +1,120 @@
+package pubsub
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/parley-go/parley/pubsub/internal/group"
+	"github.com/parley-go/parley/pubsub/internal/store"
+)
+
+// storeDeadLetters copies the exhausted messages to the dead letters. A copy counts only when
+// the journal refers to it, so a crash cannot make two dead letters of one message.
+func (g *storedGroup) storeDeadLetters() (readErr error) {
+	var offsets []uint64
+	var writes []store.Write
+	for _, m := range g.state.Exhausted() {
+		var entry store.Entry
+		if entry, readErr = g.readMessage(m); readErr != nil {
+			break
+		}
+		if entry.Lost() {
+			g.state.Drop(m.Offset)
+			continue
+		}
+		offsets = append(offsets, m.Offset)
+		l := letter{entry, m.Deliveries, m.Reason}
+		writes = append(writes, g.letters.Add(context.Background(), l.encode()))
+	}
+	for i, write := range writes {
+		number, err := write.Wait(context.Background())
+		if err != nil {
+			return err
+		}
+		g.state.AddLetter(offsets[i], number)
+	}
+	return readErr
+}
+
+// deleteUnusedLetters deletes the files before the oldest dead letter that the group needs.
+func (g *storedGroup) deleteUnusedLetters() error {
+	before := g.state.FirstNeededLetter()
+	if !g.letters.HasFileBefore(before) {
+		return nil
+	}
+	if _, err := g.lastWrite.Wait(context.Background()); err != nil {
+		return err
+	}
+	return g.letters.DeleteBefore(before)
+}
+
+func (g *storedGroup) deadLettersFull() bool {
+	return len(g.state.Letters()) >= g.topic.log.config.MaxDeadLetters
+}
+
+// listDeadLetters returns a page of dead letters.
+func (g *storedGroup) listDeadLetters(q *request, r *response) error {
+	_ = g.storeDeadLetters() // on a full disk, the caller needs the list to discard dead letters
+	r.end = g.state.LastLetter() + 1
+	from, _ := slices.BinarySearch(g.state.Letters(), q.from.offset)
+	bytes := 0
+	for _, r.offset = range g.state.Letters()[from:] {
+		entry, err := g.letterCursor.Get(r.offset)
+		if err != nil || bytes >= pageBytes {
+			return r.errorIfEmpty(err)
+		}
+		bytes += r.addCopy(entry)
+	}
+	r.offset = r.end
+	return nil
+}
+
+// addCopy adds a copy of an entry to the response, and returns its size.
+func (r *response) addCopy(entry store.Entry) int {
+	entry.Data = slices.Clone(entry.Data)
+	r.entries = append(r.entries, entry)
+	return len(entry.Data) + entryOverhead
+}
+
+// removeDeadLetter redelivers or discards a dead letter, and returns how many bytes it has read.
+func (g *storedGroup) removeDeadLetter(number uint64, redeliver bool) (int, error) {
+	if _, found := slices.BinarySearch(g.state.Letters(), number); !found {
+		return 0, fmt.Errorf("%w: the dead letter of group %q was removed before", ErrNotFound, g.name)
+	}
+	if !redeliver {
+		g.state.Discard(number)
+		return 0, nil
+	}
+	entry, err := g.readMessage(group.Message{Letter: number})
+	if err != nil {
+		return 0, err
+	}
+	b, err := decodeBody(entry.Data)
+	if err != nil {
+		return 0, err
+	}
+	g.state.Redeliver(group.Message{Offset: entry.Offset, Key: b.keyHash(), Time: entry.Time, Letter: number})
+	return len(entry.Data), nil
+}
+
+// removeDeadLetters redelivers or discards a page of the oldest dead letters.
+func (g *storedGroup) removeDeadLetters(q *request, r *response) error {
+	_ = g.storeDeadLetters() // on a full disk, discarding makes room
+	r.end = cmp.Or(q.from.offset, g.state.LastLetter()+1)
+	for read := 0; ; r.count++ {
+		letters := g.state.Letters()
+		r.more = len(letters) > 0 && letters[0] < r.end
+		if !r.more || read >= maxScanBytes || r.count == maxEntries {
+			return nil
+		}
+		size, err := g.removeDeadLetter(letters[0], q.op == opRedeliverAll)
+		if err != nil && r.count > 0 {
+			return nil // the caller gets the count now, and the error with its next request
+		} else if err != nil {
+			return err
+		}
+		read += size
+	}
+}

@@ -1,0 +1,198 @@
+package consumer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"time"
+
+	"github.com/parley-go/parley/pubsub/internal/group"
+)
+
+// A batch has the deliveries of one response. Their leases begin and are renewed together, so
+// they share their timers. It is guarded by consumer.mu.
+type batch struct {
+	runs     []run
+	running  int
+	deadline time.Time   // from MaxRun
+	expires  time.Time   // shortly before the leases end
+	timer    *time.Timer // for the earlier of the two
+	cancel   context.CancelFunc
+}
+
+// A run is one call of the handler.
+type run struct {
+	id     group.LeaseID
+	number int
+	batch  *batch
+	cancel context.CancelCauseFunc
+	lost   bool // guarded by consumer.mu
+}
+
+func (b *batch) timeLeft() time.Duration { return min(time.Until(b.expires), time.Until(b.deadline)) }
+
+// renew moves the expiry, unless the timer has fired.
+func (b *batch) renew(expires time.Time) {
+	if expires.After(b.expires) && b.timer.Stop() {
+		b.expires = expires
+		b.timer.Reset(b.timeLeft())
+	}
+}
+
+// sortReports makes requests the same in each run of a simulation.
+func sortReports(reports []group.Report) {
+	slices.SortFunc(reports, func(a, b group.Report) int {
+		return cmp.Or(cmp.Compare(a.Request, b.Request), cmp.Compare(a.Offset, b.Offset))
+	})
+}
+
+// startHandlers handles the messages of a response. If it is too late to start them, the next
+// request omits their leases, which returns the messages to the group.
+func (c *consumer[M]) startHandlers(ctx context.Context, q *Request, deliveries []Delivery[M], sent time.Time) {
+	now := time.Now()
+	switch {
+	case len(deliveries) == 0:
+		c.lastTaken = q.Number
+		return
+	case ctx.Err() != nil:
+		return
+	case !now.Before(c.expiry(sent)):
+		c.Logger.WarnContext(ctx, "pubsub: leases ended before the messages arrived, raise Group.Lease", "lease", c.Lease)
+		return
+	}
+	c.lastTaken = q.Number
+	b := &batch{runs: make([]run, len(deliveries)), running: len(deliveries), deadline: now.Add(c.MaxRun), expires: c.expiry(sent)}
+	ctx, b.cancel = context.WithDeadlineCause(c.handlerCtx, b.deadline, ErrLeaseLost)
+	jobs := make([]func(), len(deliveries))
+	c.mu.Lock()
+	for i := range deliveries {
+		d, r := &deliveries[i], &b.runs[i]
+		ctx, cancel := context.WithCancelCause(ctx)
+		*r = run{id: group.LeaseID{Offset: d.Offset, Request: q.Number}, number: d.Number, batch: b, cancel: cancel}
+		c.running[r.id] = r
+		jobs[i] = func() { c.runHandler(ctx, r, d) }
+	}
+	c.handlers.Add(1)
+	b.timer = time.AfterFunc(b.timeLeft(), func() {
+		defer c.handlers.Done()
+		c.expire(ctx, b)
+	})
+	c.mu.Unlock()
+	for _, job := range jobs {
+		c.start(job)
+	}
+}
+
+// start runs a job at once. It reuses goroutines, because their stacks have grown already.
+func (c *consumer[M]) start(job func()) {
+	select {
+	case c.idle <- job:
+	default:
+		c.handlers.Go(func() { c.work(job) })
+	}
+}
+
+func (c *consumer[M]) work(first func()) {
+	first()
+	for job := range c.idle {
+		job()
+	}
+}
+
+// expire ends the handlers of a batch whose timer has fired. ctx is that of the batch.
+func (c *consumer[M]) expire(ctx context.Context, b *batch) {
+	reason := "the broker has not renewed the lease in time"
+	if !time.Now().Before(b.deadline) {
+		<-ctx.Done() // so that handlers see context.DeadlineExceeded
+		reason = "the handler has run for Group.MaxRun"
+	}
+	var ended []*run
+	c.mu.Lock()
+	for i := range b.runs {
+		if r := &b.runs[i]; c.running[r.id] == r && !r.lost {
+			r.lost = true
+			ended = append(ended, r)
+		}
+	}
+	c.mu.Unlock()
+	c.endRuns(ended, reason)
+}
+
+// endRuns ends the contexts of handlers whose leases are lost. It logs afterwards, because a
+// logger can be slow.
+func (c *consumer[M]) endRuns(runs []*run, reason string) {
+	for _, r := range runs {
+		r.cancel(ErrLeaseLost)
+	}
+	for _, r := range runs {
+		c.Logger.WarnContext(c.handlerCtx, "pubsub: lease lost while the handler runs", "offset", r.id.Offset, "delivery", r.number, "reason", reason)
+	}
+}
+
+var errGoexit = errors.New("the handler called runtime.Goexit")
+
+func (c *consumer[M]) runHandler(ctx context.Context, r *run, d *Delivery[M]) {
+	err := errGoexit
+	defer func() {
+		if p := recover(); p != nil {
+			err = fmt.Errorf("panic: %v\n%s", p, debug.Stack())
+		}
+		result, ok := c.resultOf(ctx, d, err)
+		*d = Delivery[M]{} // slow handlers of the batch must not keep this message in memory
+		r.cancel(nil)
+		c.finish(r, result, ok)
+	}()
+	err = c.Handle(ctx, d.Message)
+}
+
+// resultOf turns the error of a handler into a report. ok is false if the handler has failed
+// because the consumer stops, so that the message is not at fault.
+func (c *consumer[M]) resultOf(ctx context.Context, d *Delivery[M], err error) (result group.Report, ok bool) {
+	if err == nil {
+		return group.Report{Outcome: group.Done}, true
+	}
+	switch cause := context.Cause(ctx); {
+	case errors.Is(cause, ErrLeaseLost):
+		if !errors.Is(err, ErrLeaseLost) {
+			err = fmt.Errorf("%w: %w", ErrLeaseLost, err)
+		}
+	case cause != nil && !isPermanent(err):
+		return result, false
+	}
+	result = c.Report(err, d.Number, d.Waits)
+	text := "pubsub: delivery failed, retrying"
+	switch result.Outcome {
+	case group.Postponed:
+		return result, true
+	case group.Rejected:
+		text = "pubsub: delivery rejected, waiting"
+	case group.GiveUp:
+		text = "pubsub: delivery failed, giving up"
+	}
+	c.Logger.WarnContext(ctx, text, "offset", d.Offset, "delivery", d.Number, "error", err)
+	return result, true
+}
+
+// finish makes sure that the broker soon learns of the end of a handler.
+func (c *consumer[M]) finish(r *run, result group.Report, hasResult bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.running, r.id)
+	if hasResult {
+		result.LeaseID = r.id
+		c.results = append(c.results, result)
+	} else {
+		c.released = true
+	}
+	r.batch.running--
+	if r.batch.running == 0 {
+		r.batch.cancel()
+		if r.batch.timer.Stop() {
+			c.handlers.Done()
+		}
+	}
+	c.interrupt()
+}

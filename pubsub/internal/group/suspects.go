@@ -1,0 +1,92 @@
+package group
+
+// A message that kills its process also ends the leases of all messages beside it. The group
+// cannot see which one was the cause, so all become suspects, and it separates them:
+//
+//   - After one loss, a suspect is delivered as usual, because most crashes have other causes.
+//   - After more, it runs beside few other suspects: none at first, and one more for each
+//     suspect whose handler returns.
+//   - In its last delivery, it is the only message of its consumer and the only running suspect.
+//
+// A message is no longer a suspect when its handler has returned.
+type suspects struct {
+	ready   queue // by Losses, and then by sequence
+	leased  int
+	alone   *item  // the suspect that is in its last delivery
+	cleared int    // handlers of suspects that have returned since the latest loss
+	emptied uint64 // the consumer that gets no messages until it can run a suspect alone
+}
+
+func isLastDelivery(it *item, r *Request) bool { return it.Deliveries+1 >= r.MaxDeliveries }
+
+// nextFor returns the message that a consumer gets next, or nil. reserved means that the consumer
+// is kept free for a suspect.
+func (s *State) nextFor(now int64, r *Request) (it *item, reserved bool) {
+	switch x := &s.suspects; {
+	case x.alone != nil:
+		if x.alone.lease.consumer == r.Consumer {
+			return nil, true
+		}
+	case len(x.ready) == 0:
+	case !isLastDelivery(x.ready[0], r):
+		if x.ready[0].Losses == 1 || x.leased <= x.cleared {
+			return x.ready[0], false
+		}
+	case x.leased > 0:
+	case len(s.consumer(r.Consumer).leases) == 0:
+		return x.ready[0], false
+	default:
+		if c := s.consumers[x.emptied]; c == nil || !c.isPresent(now) || len(c.leases) == 0 {
+			x.emptied = r.Consumer
+		}
+		if x.emptied == r.Consumer {
+			return nil, true
+		}
+	}
+	if len(s.ready) == 0 {
+		return nil, false
+	}
+	return s.ready[0], false
+}
+
+// Reserved reports whether a consumer gets no messages for now, even if some are ready, because
+// a suspect must run alone.
+func (s *State) Reserved(now int64, r *Request) bool {
+	_, reserved := s.nextFor(now, r)
+	return reserved
+}
+
+// readyQueue returns the queue in which a message is while it is ready.
+func (s *State) readyQueue(it *item) *queue {
+	if it.Losses > 0 {
+		return &s.suspects.ready
+	}
+	return &s.ready
+}
+
+func (x *suspects) leaseBegan(it *item) {
+	it.lease.suspect = it.Losses > 0
+	if it.lease.suspect {
+		x.leased++
+		if it.lease.lastDelivery {
+			x.alone = it
+		}
+	}
+}
+
+func (x *suspects) leaseEnded(it *item) {
+	if it.lease.suspect {
+		x.leased--
+	}
+	if x.alone == it {
+		x.alone = nil
+	}
+}
+
+// clear notes that the handler of a leased message has returned.
+func (x *suspects) clear(it *item) {
+	if it.Losses > 0 {
+		it.Losses = 0
+		x.cleared++
+	}
+}
