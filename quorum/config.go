@@ -9,6 +9,7 @@ import (
 
 	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/internal/validate"
+	"github.com/parley-go/parley/quorum/internal/placement"
 	"github.com/parley-go/parley/ring"
 	"github.com/parley-go/parley/transport"
 )
@@ -44,7 +45,8 @@ type Config struct {
 	Storage Storage
 	// Restored says that the Storage was restored from a backup. The node then copies
 	// what it lacks before it counts toward quorums again. Without Restored, reads may return old
-	// values until the node has compared itself with its peers.
+	// values until the node has compared itself with its peers. Restored also lets a node
+	// start whose saved state is damaged. That node keeps all its records.
 	Restored bool
 
 	// N is the number of replicas of every key: 1 to [MaxReplicas], default
@@ -96,8 +98,9 @@ type Config struct {
 	// node must have a different seed, because versions would not be unique
 	// otherwise. The default, 0, chooses a random seed.
 	Seed uint64
-	// Logger receives an error when the Storage begins to refuse records, and debug
-	// messages about failed repairs: default none.
+	// Logger receives an error when the Storage begins to refuse records, when a record is
+	// damaged, and when a peer is from another cluster. It receives a warning when the node
+	// finds its Storage outdated, and debug messages about failed repairs: default none.
 	Logger *slog.Logger
 }
 
@@ -144,17 +147,19 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 // firstMembership returns the nodes of the ring as epoch 0.
-func (c Config) firstMembership(s settings) (membership, error) {
-	epoch := Epoch{Nodes: slices.Collect(c.Ring.Nodes())}
+func (c Config) firstMembership(siblings bool) (placement.Membership, error) {
+	m := placement.Membership{Settings: placement.Settings{N: c.N, W: c.W, Siblings: siblings}}
+	epoch := placement.Epoch{Nodes: slices.Collect(c.Ring.Nodes())}
 	if len(epoch.Nodes) == 0 {
-		return membership{settings: s}, nil
+		return m, nil
 	}
-	if self := c.Transport.Local(); epoch.has(self) && c.Storage == nil {
-		return membership{}, noStorageError(self)
+	if self := c.Transport.Local(); epoch.Has(self) && c.Storage == nil {
+		return m, noStorageError(self)
 	}
-	m := membership{settings: s, virtualNodes: c.Ring.Snapshot().VirtualNodes(), phase: stable, epochs: [sides]Epoch{epoch, epoch}}
-	m.cluster = m.id().hash
-	return m, epoch.check("Config.Ring", c.R, c.W)
+	m.VirtualNodes, m.Phase = c.Ring.Snapshot().VirtualNodes(), placement.Stable
+	m.Epochs = [placement.Sides]placement.Epoch{epoch, epoch}
+	m.Origin = m.ID().Hash
+	return m, Epoch(epoch).check("Config.Ring", c.R, c.W)
 }
 
 // checkKey returns an error for a key that is too short or too long.

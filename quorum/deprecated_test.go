@@ -2,18 +2,11 @@ package quorum
 
 import (
 	"encoding/json"
-	"fmt"
 	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 )
-
-func ExampleShortError() {
-	var err error = &ShortError{Need: 2, Nodes: 3}
-	fmt.Println(err)
-	// Output: quorum: 0 of 3 nodes answered, need 2
-}
 
 func TestDeprecatedNames(t *testing.T) {
 	require.ErrorIs(t, ErrRestarted, ErrSuperseded)

@@ -4,9 +4,12 @@ import (
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/parley-go/parley/internal/draw"
+	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/vclock"
 )
 
@@ -59,6 +62,7 @@ type siblingWrite struct {
 	seen    []byte // an encoded vclock.Clock
 	value   []byte
 	deletes bool
+	id      uint64 // random; names the reservation of its dot
 }
 
 // A dotSource gives dots to the writes of one node. A dot is a name and a counter, and must
@@ -66,8 +70,13 @@ type siblingWrite struct {
 // that name. So the name changes whenever the node may have lost records. It is safe for
 // concurrent use.
 type dotSource struct {
-	seed   uint64 // differs with every start
-	writes atomic.Uint64
+	seed    uint64        // differs with every start
+	timeout time.Duration // Config.Timeout
+	writes  atomic.Uint64
+
+	mu       sync.Mutex
+	resets   uint64                   // guarded by mu
+	reserved map[string]*reservations // by key; guarded by mu
 }
 
 const dotNameSize = 11
@@ -76,13 +85,17 @@ func dotName(random uint64) string {
 	return base64.RawURLEncoding.EncodeToString(binary.LittleEndian.AppendUint64(nil, random))
 }
 
-// nameForOwnedKeys returns the name for the keys that the node owns.
-func (d *dotSource) nameForOwnedKeys(s *state) string {
-	return dotName(draw.At(d.seed^s.incarnation, s.view.id.epoch))
+// name returns one of the names for the keys that the node owns. The caller holds mu.
+func (d *dotSource) name(s *core.State, i uint64) string {
+	base := draw.At(d.seed^s.Incarnation(), s.View().ID.Epoch)
+	return dotName(draw.At(draw.At(base, d.resets), i))
 }
 
+// unique returns a random number that was never used.
+func (d *dotSource) unique() uint64 { return draw.At(d.seed, d.writes.Add(1)) }
+
 // newName returns a name that was never used.
-func (d *dotSource) newName() string { return dotName(draw.At(d.seed, d.writes.Add(1))) }
+func (d *dotSource) newName() string { return dotName(d.unique()) }
 
 // write applies w to a record. The Time of the result is at least now.
 func (d *dotSource) write(old Record, w siblingWrite, name string, now int64) (Record, error) {
@@ -94,24 +107,42 @@ func (d *dotSource) write(old Record, w siblingWrite, name string, now int64) (R
 	if err := seen.UnmarshalBinary(w.seen); err != nil {
 		return old, fmt.Errorf("%w: %w", ErrCorrupt, err)
 	}
-	seen = trimSeenClock(seen, set)
-	if set.Delete(seen); !w.deletes {
-		size, hasOwn := len(w.value), false
-		for dot, value := range set.All() {
-			size, hasOwn = size+len(value), hasOwn || dot.Node == name
-		}
-		if set.Len() >= MaxSiblings || size > MaxSiblingBytes {
-			return old, ErrTooManySiblings
-		}
-		// Removing a tombstone also removes the key's counter, but a client's clock may
-		// still contain that counter. The new dot must be higher, so its counter is the
-		// number of this node's writes to all keys.
-		if earlier := d.writes.Add(1) - 1; !hasOwn {
-			seen.Add(vclock.Dot{Node: name, Counter: earlier})
-		}
-		set.Put(name, seen, w.value)
+	set.Delete(trimSeenClock(seen, set))
+	t := max(now, old.Version.Time)
+	if w.deletes {
+		return encodeSiblings(set, t)
 	}
-	return encodeSiblings(set, max(now, old.Version.Time))
+	record, _, err := d.put(set, w.value, name, t)
+	return record, err
+}
+
+// put adds a value to a set, and returns it as a record with the Time t.
+func (d *dotSource) put(set siblingSet, value []byte, name string, t int64) (Record, vclock.Dot, error) {
+	if !hasRoom(set, 1, len(value)) {
+		return Record{}, vclock.Dot{}, ErrTooManySiblings
+	}
+	hasOwn := false
+	for dot := range set.All() {
+		hasOwn = hasOwn || dot.Node == name
+	}
+	// Removing a tombstone also removes the key's counter, but a client's clock may
+	// still contain that counter. The new dot must be higher, so its counter is the
+	// number of this node's writes to all keys.
+	var skipped vclock.Clock
+	if earlier := d.writes.Add(1) - 1; !hasOwn {
+		skipped.Add(vclock.Dot{Node: name, Counter: earlier})
+	}
+	dot := set.Put(name, skipped, value)
+	record, err := encodeSiblings(set, t)
+	return record, dot, err
+}
+
+// hasRoom reports whether a set can take more values with the given total size.
+func hasRoom(set siblingSet, values, size int) bool {
+	for _, value := range set.All() {
+		size += len(value)
+	}
+	return set.Len()+values <= MaxSiblings && size <= MaxSiblingBytes
 }
 
 // trimSeenClock keeps a forged clock from blocking a key. It drops the entries of seen that

@@ -348,7 +348,8 @@ func TestCloseEndsOperationsInProgress(t *testing.T) {
 		require.ErrorIs(t, err, quorum.ErrClosed)
 		_, err = s.Get(t.Context(), "k")
 		require.ErrorIs(t, err, quorum.ErrClosed)
-		require.NoError(t, s.Ready(t.Context()), "Ready succeeds, because the node was ready before Close")
+		require.ErrorIs(t, s.Ready(t.Context()), quorum.ErrClosed)
+		require.False(t, s.Status().Ready)
 	})
 }
 

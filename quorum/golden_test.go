@@ -6,6 +6,8 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/quorum/internal/placement"
 )
 
 // requireGolden compares text with a file. With -update, it creates a file that is missing.
@@ -23,7 +25,7 @@ func TestKindsOfRelease2AreFrozen(t *testing.T) {
 	text := fmt.Sprintln("requests", getVersion, getRecord, putRecord, repairRecord, writeSibling,
 		fetchRecords, compareRanges, getReport, adoptView, canJoin, requestVote)
 	text += fmt.Sprintln("replies", replyOK, replyOtherView, replySkew, replyTooOld, replyTooManySiblings)
-	text += fmt.Sprintln("phases", noMembers, copying, switching, stable)
+	text += fmt.Sprintln("phases", placement.NoMembers, placement.Copying, placement.Switching, placement.Stable)
 	requireGolden(t, "testdata/release2/kinds.golden", text)
 }
 

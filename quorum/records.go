@@ -2,83 +2,162 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
-
-	"golang.org/x/sync/errgroup"
-
-	"github.com/parley-go/parley/internal/contexterror"
+	"time"
 )
 
 // records keeps a Storage and its index equal. It is safe for concurrent use.
 type records struct {
 	storage  Storage
 	index    index
+	damaged  damagedKeys
 	failures atomic.Uint64         // updates that have failed
 	writeErr atomic.Pointer[error] // of the latest write to storage; nil if it succeeded
 	logger   *slog.Logger
+	onStored func(key string, r Record, wasDamaged bool)
+	onDamage func()
 
 	mu      sync.Mutex
-	updates map[string]chan struct{} // in progress, by key; closed at their end; guarded by mu
+	updates map[string]keyLock // in progress; guarded by mu
 }
 
-// loadRecords builds the index of a Storage.
-func loadRecords(storage Storage, logger *slog.Logger) (*records, error) {
-	r := &records{storage: storage, logger: logger, updates: map[string]chan struct{}{}}
-	for entry, err := range storage.Scan() {
-		if err != nil {
-			return nil, err
+type keyLock struct {
+	since    time.Time
+	released chan struct{}
+}
+
+func newRecords(storage Storage, logger *slog.Logger) *records {
+	return &records{storage: storage, logger: logger, updates: map[string]keyLock{}, onDamage: func() {}}
+}
+
+// scan builds the index. It returns the highest Time, and whether unknown records may be
+// missing.
+func (r *records) scan() (newest int64, incomplete bool, err error) {
+	var lastKey string
+	for entry, scanErr := range r.storage.Scan() {
+		switch lastKey, err = entry.Key, scanErr; {
+		case err == nil:
+			r.setIndex(entry.Key, entry.Record)
+			newest = max(newest, entry.Record.Version.Time)
+		case !errors.Is(err, ErrCorrupt):
+			return 0, false, err
+		case checkKey(entry.Key) != nil:
+			r.logger.Error("quorum: the storage is damaged", "err", err)
+			incomplete = true
+		default:
+			r.markDamaged(entry.Key, err)
 		}
-		r.index.set(entry.Key, entry.Record)
 	}
-	return r, nil
+	if err != nil && lastKey != "" { // the Storage may have stopped at the damaged record
+		return newest, true, nil
+	}
+	return newest, incomplete, err
+}
+
+func (r *records) setIndex(key string, record Record) {
+	if record.Version.IsZero() {
+		r.index.remove(key)
+	} else {
+		r.index.set(key, digestOf(key, record), record.Version.Time, record.Deleted)
+	}
+}
+
+func (r *records) isEmpty() bool {
+	keys, tombstones := r.index.counts()
+	return keys+tombstones+r.damaged.len() == 0
 }
 
 // get returns the record of a key. It waits for an update in progress, because the
 // record may not be on disk or in the index before that has ended.
 func (r *records) get(ctx context.Context, key string) (Record, error) {
-	failures := r.failures.Load()
+	failures, wasDamaged := r.failures.Load(), r.damaged.has(key)
 	record, err := r.storage.Get(key)
 	r.mu.Lock()
-	update := r.updates[key]
+	update, updating := r.updates[key]
 	r.mu.Unlock()
-	if err == nil && update != nil {
-		err = receive(ctx, update)
+	if err == nil && updating {
+		err = receive(ctx, update.released)
 	}
-	if err == nil && r.failures.Load() != failures { // record may be from the update that failed
-		record, _, err = r.update(ctx, key, func(old Record) (Record, error) { return old, nil })
+	mayBeUnsaved := err == nil && r.failures.Load() != failures // record may be from the update that failed
+	mayBeDamaged := wasDamaged || errors.Is(err, ErrCorrupt) || err == nil && r.isMissing(key, record)
+	if !mayBeUnsaved && !mayBeDamaged {
+		return record, err
 	}
-	return record, err
+	if err := r.lock(ctx, key); err != nil {
+		return Record{}, err
+	}
+	defer r.unlock(key)
+	return r.read(key)
+}
+
+// read returns the record of a key, and notes if it is damaged. The caller has locked the key.
+func (r *records) read(key string) (Record, error) {
+	record, err := r.storage.Get(key)
+	switch {
+	case errors.Is(err, ErrCorrupt):
+		r.markDamaged(strings.Clone(key), err)
+	case err == nil && r.isMissing(key, record):
+		r.markDamaged(strings.Clone(key), errors.New("the record is missing"))
+	case err != nil || !r.damaged.has(key):
+		return record, err
+	case !record.Version.IsZero(): // the Storage can read it again
+		r.setIndex(strings.Clone(key), record)
+		r.damaged.remove(key)
+		return record, nil
+	}
+	return Record{}, errDamaged
+}
+
+// isMissing reports whether the Storage has returned no record for a key that it should have.
+func (r *records) isMissing(key string, record Record) bool {
+	return record.Version.IsZero() && r.index.get(key).Key != ""
 }
 
 // update replaces the record of a key by the result of change, and returns it. The zero
-// Record removes the key. Updates of one key run one after the other.
+// Record removes the key. Updates of one key run one after the other. A damaged record
+// cannot be updated, unless it is lost. change then gets the zero Record.
 func (r *records) update(ctx context.Context, key string, change func(old Record) (Record, error)) (record Record, changed bool, err error) {
+	key = strings.Clone(key) // the index and the Storage keep it, and it may be part of a long string
 	if err := r.lock(ctx, key); err != nil {
 		return Record{}, false, err
 	}
 	defer r.unlock(key)
-	old, err := r.storage.Get(key)
-	if err == nil {
-		record, err = change(old)
-	}
-	switch changed = !record.equal(old); {
-	case err != nil || !changed:
-	case record.Version.IsZero():
-		err = r.reportWrite(r.storage.Delete(key))
-	default:
-		err = r.reportWrite(r.storage.Put(key, record))
-	}
-	if err != nil {
-		r.failures.Add(1)
+	old, err := r.read(key)
+	if err != nil && !r.isLost(key, err) {
 		return Record{}, false, err
 	}
-	r.index.set(key, record)
-	return record, changed, nil
+	if record, err = change(old); err != nil {
+		return Record{}, false, err
+	}
+	if record.equal(old) {
+		r.setIndex(key, record)
+		return record, false, nil
+	}
+	err = r.write(key, record)
+	return record, err == nil, err
+}
+
+// write stores a record. The caller has locked the key.
+func (r *records) write(key string, record Record) (err error) {
+	if record.Version.IsZero() {
+		err = r.storage.Delete(key)
+	} else {
+		err = r.storage.Put(key, record)
+	}
+	if r.reportWrite(err) != nil {
+		r.failures.Add(1)
+		return err
+	}
+	r.setIndex(key, record)
+	r.onStored(key, record, r.damaged.remove(key))
+	return nil
 }
 
 // reportWrite keeps the result of a write for Status, logs the first of a series of
@@ -98,14 +177,14 @@ func (r *records) reportWrite(err error) error {
 func (r *records) lock(ctx context.Context, key string) error {
 	for {
 		r.mu.Lock()
-		other := r.updates[key]
-		if other == nil {
-			r.updates[key] = make(chan struct{})
+		other, locked := r.updates[key]
+		if !locked {
+			r.updates[key] = keyLock{time.Now(), make(chan struct{})}
 			r.mu.Unlock()
 			return nil
 		}
 		r.mu.Unlock()
-		if err := receive(ctx, other); err != nil {
+		if err := receive(ctx, other.released); err != nil {
 			return err
 		}
 	}
@@ -114,7 +193,7 @@ func (r *records) lock(ctx context.Context, key string) error {
 func (r *records) unlock(key string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	close(r.updates[key])
+	close(r.updates[key].released)
 	delete(r.updates, key)
 }
 
@@ -124,30 +203,19 @@ func (r *records) waitForUpdates(ctx context.Context) error {
 	updates := slices.Collect(maps.Values(r.updates))
 	r.mu.Unlock()
 	for _, update := range updates {
-		if err := receive(ctx, update); err != nil {
+		if err := receive(ctx, update.released); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// receive waits until it can receive from c, or until ctx ends.
-func receive[T any](ctx context.Context, c <-chan T) error {
-	select {
-	case <-c:
-		return nil
-	case <-ctx.Done():
-		return contexterror.Of(ctx)
+// longestUpdate returns for how long the oldest update in progress has run.
+func (r *records) longestUpdate() (longest time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, update := range r.updates {
+		longest = max(longest, time.Since(update.since))
 	}
-}
-
-// inParallel calls f for all elements, many at a time, so that a Storage can sync their
-// writes together. It returns the first error.
-func inParallel[T any](elements []T, f func(i int, element T) error) error {
-	var calls errgroup.Group
-	calls.SetLimit(maxBatch)
-	for i, element := range elements {
-		calls.Go(func() error { return f(i, element) })
-	}
-	return calls.Wait()
+	return longest
 }

@@ -3,180 +3,175 @@ package quorum
 import (
 	"cmp"
 	"context"
-	"errors"
+	"slices"
+
+	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/quorum/internal/core"
+	"github.com/parley-go/parley/quorum/internal/placement"
 )
 
-// call sends an encoded request of the view v, and decodes the reply. It returns the
-// size of the reply. If the two nodes have different views, the one that is behind
-// adopts the later view. If that is this node, the error is errViewChanged.
-func (n *node) call(ctx context.Context, v *view, to string, request []byte, reply message) (size int, err error) {
-	for range 2 {
-		data, err := n.config.Transport.Call(ctx, to, n.config.Service, request)
-		if err != nil {
-			return 0, err
-		}
-		other, err := decodeReply(data, reply)
-		if err != nil || other == nil {
-			return len(data), err
-		}
-		if err := n.adopt(ctx, *other); err != nil || n.state.Load().view != v {
-			return 0, cmp.Or(err, errViewChanged)
-		}
-		if _, err := n.config.Transport.Call(ctx, to, n.config.Service, encode(&header{adoptView, v.id}, &v.membership)); err != nil {
-			return 0, err
-		}
-	}
-	return 0, ErrRecovering // the other node has lost the view again
+// A received is a decoded request. The kind says which body it has.
+type received struct {
+	header
+	key          keyRequest
+	repair       repairRequest
+	greeting     core.Greeting
+	proposal     core.Proposal
+	introduction *core.Introduction
 }
 
-// decodeReply decodes a reply. If its sender has another view, it returns that instead.
-func decodeReply(data []byte, reply message) (other *membership, err error) {
-	c := codec{decoding: true, data: data}
-	var kind replyKind
-	switch kind.code(&c); kind {
-	case replyOtherView:
-		other = &membership{}
-		return other, c.finish(other)
-	case replySkew:
-		skew := &SkewError{}
-		return nil, cmp.Or(c.finish(skew), error(skew))
-	case replyTooOld:
-		return nil, errTooOld
-	case replyTooManySiblings:
-		return nil, ErrTooManySiblings
-	}
-	return nil, c.finish(reply)
-}
-
-// decodeRequest returns the header and the body of a request.
-func decodeRequest(data []byte) (h header, body message, err error) {
-	c := codec{decoding: true, data: data}
-	switch h.code(&c); h.kind {
+func (q *received) decode(c *codec.Codec) {
+	switch q.header.code(c); q.kind {
 	case fetchRecords, compareRanges:
-		body = &repairRequest{}
+		q.repair.code(c)
 	case getReport:
-		body = &identity{}
+		q.greeting.Code(c)
 	case adoptView, canJoin:
-		body = &membership{}
+		q.introduction = &core.Introduction{}
+		q.introduction.Code(c)
 	case requestVote:
-		body = &proposal{}
+		q.proposal.Code(c)
 	default:
-		body = &keyRequest{kind: h.kind}
+		q.key.kind = q.kind
+		q.key.code(c)
 	}
-	return h, body, c.finish(body)
 }
 
 // handleRequest handles the requests of other nodes.
-func (n *node) handleRequest(ctx context.Context, from string, request []byte) ([]byte, error) {
-	h, body, err := decodeRequest(request)
-	if err != nil {
-		return nil, err
+func (n *node) handleRequest(ctx context.Context, from string, data []byte) ([]byte, error) {
+	var q received
+	if err := decode(data, q.decode); err != nil {
+		if q.format != core.Format3 {
+			return nil, err
+		}
+		return encodeReply(q.format, replyOK, nil, err)
 	}
-	s, kind := n.state.Load(), replyOK
-	switch h.kind { // these two need no common view
+	s := n.state.load()
+	switch q.kind { // these two need no common view
 	case adoptView:
-		return nil, n.adopt(ctx, *body.(*membership))
+		_, err := n.state.apply(ctx, core.Adopt(*q.introduction))
+		return encodeReply(q.format, replyOK, nothing, err)
 	case canJoin:
-		reason := n.handleCanJoin(s, *body.(*membership))
-		return encode(&kind, &reason), nil
+		reason := n.handleCanJoin(s, *q.introduction)
+		return encodeReply(q.format, replyOK, reason.code, nil)
 	}
-	var reply message
-	if s.view.id == h.view {
-		switch q := body.(type) {
-		case *keyRequest:
-			reply, err = n.handleKeyRequest(ctx, s.view, q)
-		case *repairRequest:
-			reply, err = n.handleRepair(ctx, s, from, q)
-		case *identity:
-			reply = n.handleGetReport(s, from, *q)
-		case *proposal:
-			reply, err = n.handleProposal(ctx, s.view, *q)
+	if q.header == newHeader(q.format, q.kind, s.View().ID, s.Cluster()) {
+		if reply, err := n.handleInView(ctx, s, from, &q); n.state.load().View() == s.View() {
+			return encodeReply(q.format, replyOK, reply, err)
 		}
 	}
-	skew, isSkew := err.(*SkewError) // handlers do not wrap it
-	switch v := n.state.Load().view; {
-	case v != s.view || v.id != h.view:
-		kind, reply = replyOtherView, &v.membership
-	case err == nil:
-	case isSkew:
-		kind, reply = replySkew, skew
-	case errors.Is(err, errTooOld):
-		kind, reply = replyTooOld, nothing{}
-	case errors.Is(err, ErrTooManySiblings):
-		kind, reply = replyTooManySiblings, nothing{}
-	default:
-		return nil, err
-	}
-	return encode(&kind, reply), nil
+	return encodeReply(q.format, replyOtherView, n.state.introduction().Code, nil)
 }
 
-// handleKeyRequest reads or writes a record. It loads the ack's recovered and settled fields
+// handleInView handles a request from a node with the same view and lineage.
+func (n *node) handleInView(ctx context.Context, s *core.State, from string, q *received) (message, error) {
+	switch q.kind {
+	case fetchRecords, compareRanges:
+		reply, err := n.handleRepair(ctx, s, from, q.format, &q.repair)
+		return reply.code, err
+	case getReport:
+		if q.format == core.Format2 {
+			if err := s.CheckOldRelease(from, q.greeting); err != nil {
+				return nil, err
+			}
+		}
+		return n.handleGetReport(s, from, q.greeting).Code, nil
+	case requestVote:
+		voted, err := n.state.apply(ctx, core.VoteRequested{View: s.View(), Proposal: q.proposal})
+		if err != nil {
+			return nil, err
+		}
+		return voted.VoteReply().Code, nil
+	}
+	a, err := n.handleKeyRequest(ctx, s.View(), &q.key)
+	return a.code, err
+}
+
+func (n *node) handleCanJoin(s *core.State, other core.Introduction) refusal {
+	if n.config.Storage == nil {
+		return "its Config.Storage is nil"
+	}
+	if err := s.CheckJoin(other, n.records.isEmpty()); err != nil {
+		return refusal(err.Error())
+	}
+	return ""
+}
+
+// handleKeyRequest reads or writes a record. It loads the ack's recovered and Settled fields
 // before it uses the Storage, because recovery may end after the record was read. It loads
 // the view and the incarnations of peers afterwards. If a peer restarts or becomes an owner
 // meanwhile, there are only two cases. Either the ack reports that change, or the peer
 // begins to copy after the record is stored.
-func (n *node) handleKeyRequest(ctx context.Context, v *view, q *keyRequest) (*ack, error) {
-	g, before := v.groupOf(q.key), n.state.Load()
-	if g.self == 0 || q.kind == writeSibling && !v.siblings {
-		return nil, errMismatch
+func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRequest) (*ack, error) {
+	g, before := v.GroupOf(q.key), n.state.load()
+	if g.Self == 0 {
+		return nil, core.ErrMismatch
 	}
-	var record Record
+	a := &ack{}
 	var err error
-	if q.kind == getVersion || q.kind == getRecord {
-		record, err = n.records.get(ctx, q.key)
-	} else {
-		record, _, err = n.records.update(ctx, q.key, func(old Record) (Record, error) { return n.applyWrite(v, q, old) })
-	}
-	after := n.state.Load()
-	if err != nil || after.view != v {
-		return nil, cmp.Or(err, errViewChanged)
-	}
-	a := &ack{incarnations: make([]uint64, len(g.owners)), recovered: before.recoveredSides(g), marks: after.marks, record: record}
-	a.settled = before.settled
-	for i, name := range g.owners {
-		a.incarnations[i] = after.peer(name).incarnation
-		if name == n.self {
-			a.incarnations[i] = before.incarnation
+	switch q.kind {
+	case getRecord:
+		a.record, err = n.records.get(ctx, q.key)
+	case getVersion:
+		if a.record, err = n.records.get(ctx, q.key); err != nil && n.records.isLost(q.key, err) {
+			err = nil // so that a write can replace it
 		}
-	}
-	if q.kind != getRecord && q.kind != writeSibling {
+		a.digest = digestOf(q.key, a.record)
 		a.record.Value = nil
+	case putRecord, repairRecord:
+		a.record, err = n.updateInView(ctx, v, q.key, func(s *core.State, old Record) (Record, error) { return n.applyWrite(s, q, old) })
+		a.record.Value = nil
+	default:
+		a.record, err = n.model.handleSibling(ctx, v, q)
 	}
+	after := n.state.load()
+	if err != nil || after.View() != v {
+		return nil, cmp.Or(err, core.ErrViewChanged)
+	}
+	a.recovered, a.Marks, a.incarnations = before.RecoveredSides(g), after.Marks(), after.Incarnations(g.Owners)
+	a.Settled = before.Marks().Settled
+	a.incarnations[slices.Index(g.Owners, n.self)] = before.Incarnation()
 	return a, nil
 }
 
+// updateInView updates a record for a request of the view v.
+func (n *node) updateInView(ctx context.Context, v *placement.View, key string, change func(s *core.State, old Record) (Record, error)) (Record, error) {
+	record, _, err := n.records.update(ctx, key, func(old Record) (Record, error) {
+		s := n.state.load()
+		if s.View() != v {
+			return old, core.ErrViewChanged
+		}
+		if err := n.model.checkWrite(s, old); err != nil {
+			return old, err
+		}
+		return change(s, old)
+	})
+	return record, err
+}
+
 // applyWrite returns the record that replaces old.
-func (n *node) applyWrite(v *view, q *keyRequest, old Record) (Record, error) {
-	s := n.state.Load()
-	if s.view != v {
-		return old, errViewChanged
-	}
-	if v.siblings && !s.knowsWatermarks() {
-		return old, ErrRecovering // old may hold values that were deleted since, and marks.writeFloor is unknown
-	}
-	if v.siblings && !s.acceptsCopy(old, s.settled) {
-		old = Record{} // old may hold deleted values, and the write would give them a new Time
-	}
-	if q.kind == writeSibling {
-		return n.dots.write(old, q.sibling, n.dots.nameForOwnedKeys(s), max(n.now(), s.writeFloor))
-	}
+func (n *node) applyWrite(s *core.State, q *keyRequest, old Record) (Record, error) {
 	merged, err := n.mergeInto(s, old, q.record)
-	switch {
+	switch t := q.record.Version.Time; {
 	case err != nil || merged.equal(old):
-	case !s.accepts(q):
+	case q.kind == repairRecord:
+		if !s.Marks().AcceptsWriteBack(t, q.record.Deleted, q.settled) {
+			err = errTooOld
+		}
+	case !s.Marks().AcceptsWrite(t):
 		err = errTooOld
-	case q.kind == putRecord && len(merged.Value) > max(len(old.Value), maxRecord/MaxReplicas):
+	case len(merged.Value) > max(len(old.Value), maxRecord/MaxReplicas):
 		err = ErrTooManySiblings // limits each owner's record, so that all of them merged fit in maxRecord
-	case q.kind == putRecord && !q.ignoreSkew:
-		err = checkSkew(n.now(), q.record.Version, n.config.MaxSkew)
+	case !q.ignoreSkew:
+		err = checkSkew(n.wallClock.now(), q.record.Version, n.config.MaxSkew)
 	}
 	return merged, err
 }
 
 // mergeInto returns what the node keeps if it has old and receives r.
-func (n *node) mergeInto(s *state, old, r Record) (Record, error) {
-	merged, err := n.merge(old, r)
-	if s.isPurged(merged) && !merged.equal(old) {
+func (n *node) mergeInto(s *core.State, old, r Record) (Record, error) {
+	merged, err := n.model.merge(old, r)
+	if s.Marks().IsPurged(merged.Version.Time, merged.Deleted) && !merged.equal(old) {
 		merged = Record{}
 	}
 	return merged, err

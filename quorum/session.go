@@ -7,6 +7,8 @@ import (
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/parley-go/parley/internal/codec"
 )
 
 // The text of a session with maxSessionKeys is just below maxSessionText bytes.
@@ -45,21 +47,21 @@ type sessionEntry struct {
 	version uint64 // hash; 0: unknown
 }
 
-func (e *sessionEntries) code(c *codec) {
-	list(c, (*[]*sessionEntry)(e), maxSessionKeys, func(p **sessionEntry) {
-		if c.decoding {
-			*p = &sessionEntry{}
+func (e *sessionEntries) code(c *codec.Codec) {
+	for i := range codec.Len(c, (*[]*sessionEntry)(e), maxSessionKeys) {
+		if c.Decoding {
+			(*e)[i] = &sessionEntry{}
 		}
-		c.fixed(&(*p).key)
-		c.fixed(&(*p).version)
-	})
+		codec.Fixed(c, &(*e)[i].key)
+		codec.Fixed(c, &(*e)[i].version)
+	}
 }
 
 func hashVersion(v Version) uint64 {
 	if v.IsZero() {
 		return 0
 	}
-	return xxhash.Sum64(encode(&v))
+	return xxhash.Sum64(encode(v.code))
 }
 
 // matches reports whether v is the remembered version. e may be nil.
@@ -112,7 +114,7 @@ func (s *Session) end(began *sessionEntry, v Version) {
 func (s *Session) MarshalText() ([]byte, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return base64.RawURLEncoding.AppendEncode(nil, encode(sessionFormat, &s.entries)), nil
+	return base64.RawURLEncoding.AppendEncode(nil, encode(format1, s.entries.code)), nil
 }
 
 // UnmarshalText replaces s by what MarshalText has encoded. An empty text is an empty
@@ -127,7 +129,7 @@ func (s *Session) UnmarshalText(text []byte) error {
 		if err != nil {
 			return fmt.Errorf("%w: session: %w", ErrCorrupt, err)
 		}
-		if err := decode(data, sessionFormat, &entries); err != nil {
+		if err := decode(data, format1, entries.code); err != nil {
 			return err
 		}
 	}

@@ -1,9 +1,17 @@
 package quorum
 
 import (
+	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
+	"time"
+
+	"github.com/parley-go/parley/quorum/internal/core"
+	"github.com/parley-go/parley/quorum/internal/placement"
 )
 
 // Ready waits until this node has recovered and counts for all its keys. In a rolling
@@ -11,14 +19,28 @@ import (
 // at once. A node without data first copies its keys from other members. When a cluster
 // starts for the first time, no node is ready until all members have started. A node
 // that is not a member is ready when it has reached a member that is. A node stays ready
-// if its Storage fails later. Status.Err reports that.
+// if its Storage fails later. Status.Err reports that. A node is not ready after Close, or
+// while half of the members or more are from another cluster.
 //
 // Errors: [ErrClosed], or the error of ctx together with those of the peers.
 func (n *node) Ready(ctx context.Context) error {
-	if s, err := n.waitForState(ctx, (*state).isReady); err != nil {
-		return s.withLastErrors(err)
+	if s, err := n.state.waitFor(ctx, (*core.State).IsReady); err != nil {
+		return n.withLastErrors(s, err)
 	}
 	return nil
+}
+
+// withLastErrors adds the errors of the last save and of the last rounds to err.
+func (n *node) withLastErrors(s *core.State, err error) error {
+	if saveErr := n.state.saveError(); saveErr != nil {
+		err = errors.Join(err, saveErr)
+	}
+	for p := range s.Peers {
+		if p.Err != nil {
+			err = errors.Join(err, NodeError{p.Name, p.Err})
+		}
+	}
+	return err
 }
 
 // Status describes a node and the members as it knows them.
@@ -30,18 +52,26 @@ type Status struct {
 	Epoch       Epoch        // the latest one that the node knows
 	Changing    bool         // keys are still moving to the owners of Epoch
 	Peers       []PeerStatus // the other members, sorted by name
-	Err         error        // why the node cannot write to its Storage, or nil; alert on it
+	// Err says that the Storage fails, stalls or has damaged records, or that it is from another
+	// cluster than those of the other members. Otherwise it is nil. Alert on it.
+	Err error
+
+	Cluster  string  // random identity that all members share; empty before the cluster is founded
+	Progress float64 // estimated share of its keys that the node has copied, from 0 to 1
+	Waiting  string  // for people: why the node is not ready or a change has not ended; otherwise empty
 }
 
 // PeerStatus describes another member as this node knows it.
 type PeerStatus struct {
 	Node             string
-	Incarnation      uint64 // of the peer; 0 if this node does not know it yet
-	KnowsIncarnation bool   // the peer knows the incarnation of this node, so that its acknowledgements count
-	Copied           bool   // this node has copied everything that the peer had
-	Reachable        bool   // the peer answered in the last round of repair
-	Equal            bool   // that round found no difference
-	Err              error  // why that round failed, or nil
+	Incarnation      uint64  // of the peer; 0 if this node does not know it yet
+	KnowsIncarnation bool    // the peer knows the incarnation of this node, so that its acknowledgements count
+	Copied           bool    // this node has copied everything that the peer had
+	Reachable        bool    // the peer answered in the last round of repair
+	Equal            bool    // that round found no difference
+	Err              error   // why that round failed, or nil
+	Keys             int     // Stats.Keys of the peer, as last reported
+	Progress         float64 // Status.Progress of the peer, as last reported
 
 	// Deprecated: Use KnowsIncarnation.
 	Met bool
@@ -49,25 +79,108 @@ type PeerStatus struct {
 
 // Status returns the present state of the node. The caller may modify it.
 func (n *node) Status() Status {
-	s := n.state.Load()
+	s := n.state.load()
 	status := Status{
-		Node: n.self, Member: s.isMember(), Ready: s.isReady(), Incarnation: s.incarnation, Err: s.saveErr,
-		Epoch: s.view.epochs[newSide], Changing: s.view.isChanging(),
-	}
-	if err := n.records.writeErr.Load(); err != nil && status.Err == nil {
-		status.Err = *err
+		Node: n.self, Member: s.IsMember(), Ready: s.IsReady() && n.ctx.Err() == nil, Incarnation: s.Incarnation(),
+		Epoch: Epoch(s.View().Epochs[placement.New]), Changing: s.View().IsChanging(),
+		Err: cmp.Or(s.ClusterError(), n.storageError()), Progress: float64(n.percentCopied(s)) / 100,
 	}
 	status.Epoch.Nodes = slices.Clone(status.Epoch.Nodes)
-	for _, p := range s.peers {
-		if p.name != n.self {
-			status.Peers = append(status.Peers, PeerStatus{
-				Node: p.name, Incarnation: p.incarnation, Copied: p.copiedReport != nil, Equal: p.equal, Err: p.err,
-				KnowsIncarnation: p.report != nil && p.report.yourIncarnation == s.incarnation,
-				Reachable:        p.report != nil && p.failures == 0,
-			}.withDeprecatedFields())
+	if s.Cluster() != 0 {
+		status.Cluster = fmt.Sprintf("%016x", s.Cluster())
+	}
+	if !status.Ready || status.Changing {
+		status.Waiting = n.explainWait(s, status.Err)
+	}
+	for p := range s.Peers {
+		peer := PeerStatus{Node: p.Name, Incarnation: p.Incarnation, Copied: p.Copied != nil, Equal: p.Equal, Err: p.Err}
+		if r := p.Report; r != nil {
+			peer.KnowsIncarnation, peer.Reachable = r.YourIncarnation == s.Incarnation(), p.Failures == 0
+			peer.Keys, peer.Progress = r.Keys, float64(r.Percent)/100
+			if r.Recovered[placement.New] { // release 2 reports no more than this
+				peer.Progress = 1
+			}
 		}
+		status.Peers = append(status.Peers, peer.withDeprecatedFields())
 	}
 	return status
+}
+
+func (n *node) storageError() error {
+	if err := n.state.saveError(); err != nil {
+		return err
+	}
+	if err := n.records.writeErr.Load(); err != nil {
+		return *err
+	}
+	if d := max(n.records.longestUpdate(), n.state.savingFor()); d > n.config.Timeout {
+		return fmt.Errorf("quorum: a call of the storage has not returned for %v", d.Round(time.Millisecond))
+	}
+	return n.records.damaged.err()
+}
+
+// percentCopied returns the mean progress of the rounds with the peers that share keys with
+// this node.
+func (n *node) percentCopied(s *core.State) int {
+	if !s.LacksKeys() {
+		return 100
+	}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	sum, sources := 0, 0
+	for p := range s.Peers {
+		w := n.workers[p.Name]
+		if w == nil || len(s.View().Shared[p.Name]) == 0 {
+			continue
+		}
+		if sources++; p.Copied != nil {
+			sum += 100
+		} else {
+			sum += int(w.source.percent.Load())
+		}
+	}
+	return min(sum/max(sources, 1), 99)
+}
+
+// explainWait returns Status.Waiting. failure is Status.Err.
+func (n *node) explainWait(s *core.State, failure error) string {
+	var missing []string
+	switch {
+	case n.ctx.Err() != nil:
+		return ErrClosed.Error()
+	case failure != nil:
+		return failure.Error()
+	case s.View().Phase == placement.NoMembers:
+		return errNoMembers.Error()
+	case s.IsReady():
+		missing = s.ChangeWaitsFor()
+	default:
+		for p := range s.Peers {
+			if p.Copied == nil || !s.IsMember() {
+				missing = append(missing, p.Name)
+			}
+		}
+	}
+	return "waiting for " + describePeers(s, missing)
+}
+
+// describePeers names the members that something waits for, and says what is known of them.
+func describePeers(s *core.State, names []string) string {
+	if len(names) == 0 {
+		return "the members to reach each other"
+	}
+	parts := []string{strings.Join(names, ", ")}
+	for _, name := range names {
+		switch p := s.Peer(name); {
+		case p.Err != nil:
+			parts = append(parts, NodeError{name, p.Err}.Error())
+		case p.Report != nil && p.Report.Failure != "":
+			parts = append(parts, name+": "+p.Report.Failure)
+		case p.Report != nil && !p.Report.OldRelease && p.Report.Percent < 100:
+			parts = append(parts, fmt.Sprintf("%s has copied %d%%", name, p.Report.Percent))
+		}
+	}
+	return strings.Join(parts, "; ")
 }
 
 // Stats has counts since the node started, and present sizes.
@@ -83,9 +196,12 @@ type Stats struct {
 	TombstonesRemoved uint64 // after Config.TombstoneLifetime
 	HintsDelivered    uint64 // hints that have reached all owners
 	HintsDropped      uint64 // hints that were too old or exceeded a limit
+	Healed            uint64 // damaged records that were replaced
+	Discarded         uint64 // values that an outdated Storage still had after the key was deleted
 
 	Keys       int // keys with a value on this node
 	Tombstones int // deleted keys that this node still remembers
+	Damaged    int // records that this node cannot read
 	Hints      int // keys with a hint on this node
 	Background int // operations that continue in the background
 
@@ -98,7 +214,8 @@ type Stats struct {
 type counters struct {
 	reads, writes, failed, writeBacks, readRepairs       atomic.Uint64
 	copied, repairRounds, repairBytes, tombstonesRemoved atomic.Uint64
-	hintsDelivered, hintsDropped                         atomic.Uint64
+	hintsDelivered, hintsDropped, discarded              atomic.Uint64
+	hints                                                atomic.Int64
 }
 
 // Stats returns the counts. They are not read atomically, so a concurrent operation may
@@ -119,7 +236,10 @@ func (n *node) Stats() Stats {
 		HintsDropped:      n.stats.hintsDropped.Load(),
 		Keys:              keys,
 		Tombstones:        tombstones,
-		Hints:             n.hints.len(),
+		Hints:             int(n.stats.hints.Load()),
+		Damaged:           n.records.damaged.len(),
+		Healed:            n.records.damaged.healed.Load(),
+		Discarded:         n.stats.discarded.Load(),
 		Background:        int(n.background.Load()),
 	}.withDeprecatedFields()
 }

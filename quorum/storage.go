@@ -33,7 +33,7 @@ func (r Record) AppendBinary(b []byte) ([]byte, error) {
 	if err := r.Version.check(); err != nil {
 		return b, err
 	}
-	return appendEncoded(b, recordFormat, &r), nil
+	return appendEncoded(b, format1, r.code), nil
 }
 
 // MarshalBinary returns the encoding of r, like AppendBinary.
@@ -43,7 +43,7 @@ func (r Record) MarshalBinary() ([]byte, error) { return r.AppendBinary(nil) }
 // fails with [ErrCorrupt] or [ErrNewerFormat], r is unchanged.
 func (r *Record) UnmarshalBinary(data []byte) error {
 	var decoded Record
-	err := decode(data, recordFormat, &decoded)
+	err := decode(data, format1, decoded.code)
 	if err == nil {
 		*r = decoded
 	}
@@ -64,6 +64,10 @@ type Entry struct {
 // After a crash, a Storage must have every change for which Put, Delete or SaveState
 // had returned nil. If it cannot guarantee that, it must come back empty, without the
 // saved state. The node then copies its records from other replicas.
+//
+// A Storage reports a damaged record with an error that matches [ErrCorrupt], and never
+// as missing. Put and Delete must still work for that key, so that the node can replace the
+// record by that of the other owners.
 type Storage interface {
 	// Get returns the record of key, or a zero Record if there is none. The caller
 	// does not modify the Value.
@@ -76,8 +80,13 @@ type Storage interface {
 	// Delete removes the record of key, if there is one.
 	Delete(key string) error
 
-	// Scan yields every record once, in any order. After an error it yields nothing
-	// more. A node scans when it starts, and calls no other method during the scan.
+	// Scan yields every record once, in any order. A node scans when it starts, and calls
+	// no other method during the scan.
+	//
+	// For a damaged record, Scan yields its Key with ErrCorrupt, and goes on. If it cannot
+	// tell for sure which records are affected, it yields ErrCorrupt without a Key before
+	// the good records. The node then recovers as with Config.Restored. After any other
+	// error, Scan yields nothing more.
 	Scan() iter.Seq2[Entry, error]
 
 	// LoadState returns the state that was saved last, or nil if there is none.

@@ -7,6 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+
+	"github.com/parley-go/parley/quorum/internal/core"
+	"github.com/parley-go/parley/quorum/internal/placement"
 )
 
 // A Store is one node of a replicated key-value store whose reads and writes are
@@ -25,10 +28,11 @@ type Store struct {
 //
 // Errors: [ErrInvalid], [ErrCorrupt], [ErrNewerFormat], and those of the Storage.
 func Start(c Config) (*Store, error) {
-	n, err := startNode(c, false)
+	n, err := newNode(c, false)
 	if err != nil {
 		return nil, err
 	}
+	n.start(registers{})
 	return &Store{node: n, clock: newVersionClock(n.self, n.config.MaxSkew, n.random("versions").Uint64)}, nil
 }
 
@@ -137,19 +141,19 @@ func atMostOne[T any](options []T) (option T, err error) {
 func (s *Store) readRecord(ctx context.Context, key string, options Read, remembered *sessionEntry) (Record, error) {
 	w := s.config.W
 	needsQuorum := func(t *tally) bool {
-		if options.R+w > t.sides[t.view.readSide()].len() {
+		if options.R+w > t.Sides[t.view.ReadSide()].Len() {
 			return !options.DisableWriteBack
 		}
 		return remembered != nil && !remembered.matches(t.newest().record.Version)
 	}
 	r := s.newRound(keyRequest{kind: getRecord, key: key})
-	if err := r.run(ctx, func(t *tally, assumed ownerSet) count {
-		c := t.countSide(t.view.readSide(), options.R, assumed)
+	if err := r.run(ctx, func(t *tally, assumed placement.OwnerSet) count {
+		c := t.countSide(t.view.ReadSide(), options.R, assumed)
 		mayMatch := remembered != nil && remembered.version != 0 && assumed&^t.answered != 0
 		if mayMatch || !needsQuorum(t) {
 			return c
 		}
-		return c.and(t.countSide(oldSide, w, assumed)).and(t.countSide(newSide, w, assumed)).and(t.countOverlap(assumed))
+		return c.and(t.countSide(placement.Old, w, assumed)).and(t.countSide(placement.New, w, assumed)).and(t.countOverlap(assumed))
 	}); err != nil {
 		r.end(nil)
 		return Record{}, err
@@ -160,14 +164,14 @@ func (s *Store) readRecord(ctx context.Context, key string, options Read, rememb
 		r.end(nil)
 	case needsQuorum(r.tally) && !r.countHolders(newest.record, 0).isEnough():
 		s.stats.writeBacks.Add(1)
-		writeBack := s.newRound(keyRequest{kind: repairRecord, key: key, record: newest.record, settled: newest.settled})
+		writeBack := s.newRound(keyRequest{kind: repairRecord, key: key, record: newest.record, settled: newest.Settled})
 		writeBack.keepAnswers(r.tally, r.holders(newest.record))
 		r.end(nil)
 		if err := writeBack.writeToOwners(ctx); err != nil {
 			return Record{}, err
 		}
 	default:
-		record, settled := newest.record, newest.settled
+		record, settled := newest.record, newest.Settled
 		r.end(func(r *round) { s.repairStaleOwners(r, record, settled) })
 	}
 	return newest.record, nil
@@ -183,7 +187,7 @@ func (s *Store) repairStaleOwners(read *round, result Record, settled int64) {
 	if r.view == read.view {
 		r.send(stale)
 	}
-	r.end(func(r *round) { s.stats.readRepairs.Add(uint64(r.answered.len())) })
+	r.end(func(r *round) { s.stats.readRepairs.Add(uint64(r.answered.Len())) })
 }
 
 // Put writes a value and returns the version of the write. If the value depends on
@@ -251,11 +255,11 @@ func (s *Store) newVersion(ctx context.Context, key string, after Version) (v, c
 	}
 	current = r.newest().record.Version
 	for _, a := range r.acks {
-		if a.writeFloor > current.Time {
-			current = Version{Time: a.writeFloor}
+		if t := earliestWrite(a.Marks); t > current.Time {
+			current = Version{Time: t}
 		}
 	}
-	now := s.now()
+	now := s.wallClock.now()
 	if after.Time > current.Time {
 		if err := checkSkew(now, after, s.config.MaxSkew); err != nil {
 			return Version{}, Version{}, err
@@ -273,12 +277,22 @@ func (s *Store) newVersion(ctx context.Context, key string, after Version) (v, c
 // calls continue in the background.
 func (r *round) writeToOwners(ctx context.Context) *QuorumError {
 	defer r.end(nil)
-	return r.run(ctx, func(t *tally, assumed ownerSet) count { return t.countHolders(r.request.record, assumed) })
+	return r.run(ctx, func(t *tally, assumed placement.OwnerSet) count { return t.countHolders(r.request.record, assumed) })
 }
 
-// newerRecord merges two records of a Store. Equal versions have different values only
-// if one is damaged. All replicas then choose the same one.
-func newerRecord(a, b Record) (Record, error) {
+// registers is the model of a Store.
+type registers struct{}
+
+func (registers) checkWrite(*core.State, Record) error { return nil }
+func (registers) stored(string, Record, bool)          {}
+
+func (registers) handleSibling(context.Context, *placement.View, *keyRequest) (Record, error) {
+	return Record{}, core.ErrMismatch
+}
+
+// merge returns the newer record. Equal versions have different values only if one is
+// damaged. All replicas then choose the same one.
+func (registers) merge(a, b Record) (Record, error) {
 	if order := a.Version.Compare(b.Version); order < 0 || order == 0 && bytes.Compare(a.Value, b.Value) < 0 {
 		return b, nil
 	}

@@ -1,27 +1,33 @@
 package quorum
 
-import "math/bits"
+import (
+	"errors"
+
+	"github.com/parley-go/parley/quorum/internal/core"
+	"github.com/parley-go/parley/quorum/internal/placement"
+)
 
 // An ack is the answer of one owner of a key. It is valid only for one incarnation
-// of the replica; see recovery.go.
+// of the replica; see package core.
 type ack struct {
-	incarnations []uint64    // of the key's owners, including the replica itself; 0: unknown
-	recovered    [sides]bool // the replica counts for the key on that side
-	marks
+	incarnations []uint64              // of the key's owners, including the replica itself; 0: unknown
+	recovered    [placement.Sides]bool // the replica counts for the key on that side
+	core.Marks
+	digest uint64 // of the record, for getVersion; release 2 sends none
 	record Record // the present record; without Value unless the request asked for it
 }
 
 // A tally collects the answers of a key's owners. It is not safe for concurrent use.
 type tally struct {
-	view *view
-	*group
+	view *placement.View
+	*placement.Group
 	acks     []ack // by owner; valid if the owner is in answered
 	errs     []error
-	answered ownerSet
+	answered placement.OwnerSet
 }
 
-func newTally(v *view, g *group) *tally {
-	return &tally{view: v, group: g, acks: make([]ack, len(g.owners)), errs: make([]error, len(g.owners))}
+func newTally(v *placement.View, g *placement.Group) *tally {
+	return &tally{view: v, Group: g, acks: make([]ack, len(g.Owners)), errs: make([]error, len(g.Owners))}
 }
 
 // add records the answer or the error of an owner, and replaces an earlier one.
@@ -35,27 +41,27 @@ func (t *tally) add(i int, a ack, err error) {
 
 // ownersNotOutdated returns the owners that have answered, except for those that may have missed
 // a tombstone that another one has removed.
-func (t *tally) ownersNotOutdated() ownerSet {
+func (t *tally) ownersNotOutdated() placement.OwnerSet {
 	purged := int64(0)
 	for i := range t.acks {
-		purged = max(purged, t.acks[i].purged)
+		purged = max(purged, t.acks[i].Purged)
 	}
-	return t.answered & t.filter(func(i int, _ string) bool { return t.acks[i].settled >= purged })
+	return t.answered & t.Filter(func(i int, _ string) bool { return t.acks[i].Settled >= purged })
 }
 
 // countedOwners returns the owners whose answers count on one side.
-func (t *tally) countedOwners(side int) ownerSet {
-	if side == newSide && t.view.phase == copying {
-		return t.answered & t.sides[side] // new owners count before they have recovered, because they serve no reads yet
+func (t *tally) countedOwners(side int) placement.OwnerSet {
+	if side == placement.New && t.view.Phase == placement.Copying {
+		return t.answered & t.Sides[side] // new owners count before they have recovered, because they serve no reads yet
 	}
-	return t.ownersNotOutdated() & t.sides[side] & t.filter(func(i int, _ string) bool { return t.acks[i].recovered[side] })
+	return t.ownersNotOutdated() & t.Sides[side] & t.Filter(func(i int, _ string) bool { return t.acks[i].recovered[side] })
 }
 
 // newest returns the answer with the newest record among ownersNotOutdated.
 func (t *tally) newest() (newest ack) {
 	usable := t.ownersNotOutdated()
 	for i := range t.acks {
-		if usable.has(i) && t.acks[i].record.Version.Compare(newest.record.Version) > 0 {
+		if usable.Has(i) && t.acks[i].record.Version.Compare(newest.record.Version) > 0 {
 			newest = t.acks[i]
 		}
 	}
@@ -64,10 +70,10 @@ func (t *tally) newest() (newest ack) {
 
 // holders returns the owners that have r or something newer, or that have purged the
 // tombstone r.
-func (t *tally) holders(r Record) ownerSet {
-	return t.answered & t.filter(func(i int, _ string) bool {
+func (t *tally) holders(r Record) placement.OwnerSet {
+	return t.answered & t.Filter(func(i int, _ string) bool {
 		a := &t.acks[i]
-		return a.record.Version.Compare(r.Version) >= 0 || a.record.Version.IsZero() && a.isPurged(r)
+		return a.record.Version.Compare(r.Version) >= 0 || a.record.Version.IsZero() && a.IsPurged(r.Version.Time, r.Deleted)
 	})
 }
 
@@ -93,72 +99,69 @@ func (c count) and(d count) count {
 
 // A goal counts the answers of a round. It counts the owners in assumed as if they had
 // given the best answer, so that the round can find out whether waiting may help.
-type goal func(t *tally, assumed ownerSet) count
+type goal func(t *tally, assumed placement.OwnerSet) count
 
-// countSide counts the answers of one side.
-func (t *tally) countSide(side, need int, assumed ownerSet) count {
-	return count{(t.countedOwners(side) | assumed&t.sides[side]).len(), need, t.sides[side].len()}
+// disagree reports whether one of two owners knows another incarnation of the other one than
+// that in which it has answered. That answer may be from an old disk.
+func (t *tally) disagree(i, j int) bool {
+	a, b := t.acks[i].incarnations, t.acks[j].incarnations
+	return b[i] != 0 && a[i] != b[i] || a[j] != 0 && a[j] != b[j]
+}
+
+// failedWith returns the owners whose error matches target.
+func (t *tally) failedWith(target error) placement.OwnerSet {
+	return t.Filter(func(i int, _ string) bool { return errors.Is(t.errs[i], target) })
+}
+
+// countSide counts the answers of one side, up to need.
+func (t *tally) countSide(side, need int, assumed placement.OwnerSet) count {
+	owners := t.countedOwners(side) | assumed&t.Sides[side]
+	together := func(i, j int) bool { return assumed.Has(i) || assumed.Has(j) || !t.disagree(i, j) }
+	have := min(need, owners.Len())
+	for !placement.HasClique(0, owners, together, func(set placement.OwnerSet) bool { return set.Len() >= have }) {
+		have--
+	}
+	return count{have, need, t.Sides[side].Len()}
 }
 
 // countOverlap is the goal of hearing from one owner of every write quorum.
-func (t *tally) countOverlap(assumed ownerSet) count {
-	side := t.view.readSide()
-	return t.countSide(side, t.view.overlap(t.sides[side].len()), assumed)
+func (t *tally) countOverlap(assumed placement.OwnerSet) count {
+	side := t.view.ReadSide()
+	return t.countSide(side, t.view.Overlap(t.Sides[side].Len()), assumed)
 }
 
 // countHolders counts how many owners of each side have r and know each other.
-func (t *tally) countHolders(r Record, assumed ownerSet) count {
-	before := t.countedOwners(oldSide) | assumed&t.sides[oldSide]
-	after := t.countedOwners(newSide) | assumed&t.sides[newSide]
-	together := func(i, j int) bool { return assumed.has(i) || assumed.has(j) || t.knowEachOther(i, j) }
-	have := t.view.w
-	enough := func(set ownerSet) bool { return min((set&before).len(), (set&after).len()) >= have }
-	for holders := t.holders(r) | assumed; !hasClique(0, holders, together, enough); {
+func (t *tally) countHolders(r Record, assumed placement.OwnerSet) count {
+	before := t.countedOwners(placement.Old) | assumed&t.Sides[placement.Old]
+	after := t.countedOwners(placement.New) | assumed&t.Sides[placement.New]
+	together := func(i, j int) bool { return assumed.Has(i) || assumed.Has(j) || t.knowEachOther(i, j) }
+	have := t.view.W
+	enough := func(set placement.OwnerSet) bool { return min((set&before).Len(), (set&after).Len()) >= have }
+	for holders := t.holders(r) | assumed; !placement.HasClique(0, holders, together, enough); {
 		have--
 	}
-	return count{have, t.view.w, t.sides[newSide].len()}
-}
-
-// hasClique reports whether chosen and some of the candidates form a clique for which enough
-// returns true. In a clique, together returns true for every pair. hasClique has to try
-// several subsets only shortly after a restart.
-func hasClique(chosen, candidates ownerSet, together func(i, j int) bool, enough func(ownerSet) bool) bool {
-	if !enough(chosen | candidates) {
-		return false
-	}
-	if candidates == 0 {
-		return true
-	}
-	i := bits.TrailingZeros32(uint32(candidates))
-	rest := candidates &^ (1 << i)
-	var withI ownerSet
-	for j := range bits.Len32(uint32(rest)) {
-		if rest.has(j) && together(i, j) {
-			withI |= 1 << j
-		}
-	}
-	return hasClique(chosen|1<<i, withI, together, enough) || hasClique(chosen, rest, together, enough)
+	return count{have, t.view.W, t.Sides[placement.New].Len()}
 }
 
 // quorumError returns the error of a round that has missed its goal. cause is what
 // ended it early, if anything.
 func (t *tally) quorumError(c count, cause error) *QuorumError {
-	errs := make([]error, len(t.owners))
-	counted := t.countedOwners(oldSide) | t.countedOwners(newSide)
-	recovering := t.answered & (t.sides[oldSide]&^t.countedOwners(oldSide) | t.sides[newSide]&^t.countedOwners(newSide))
+	errs := make([]error, len(t.Owners))
+	counted := t.countedOwners(placement.Old) | t.countedOwners(placement.New)
+	recovering := t.answered & (t.Sides[placement.Old]&^t.countedOwners(placement.Old) | t.Sides[placement.New]&^t.countedOwners(placement.New))
 	for i := range errs {
 		switch {
 		case t.errs[i] != nil:
 			errs[i] = t.errs[i]
-		case recovering.has(i):
+		case recovering.Has(i):
 			errs[i] = ErrRecovering
-		case t.answered.has(i):
-			if t.filter(func(j int, _ string) bool { return counted.has(j) && !t.knowEachOther(i, j) }) != 0 {
+		case t.answered.Has(i):
+			if t.Filter(func(j int, _ string) bool { return counted.Has(j) && !t.knowEachOther(i, j) }) != 0 {
 				errs[i] = ErrRestarted
 			}
 		case cause != nil:
 			errs[i] = errNoAnswer
 		}
 	}
-	return &QuorumError{Need: c.need, Nodes: c.owners, Answered: c.have, Failed: nodeErrors(t.owners, errs), Cause: cause}
+	return &QuorumError{Need: c.need, Nodes: c.owners, Answered: c.have, Failed: nodeErrors(t.Owners, errs), Cause: cause}
 }

@@ -2,23 +2,40 @@ package quorum
 
 import (
 	"errors"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/quorum/internal/placement"
+	"github.com/parley-go/parley/ring"
 )
 
 var v1, v2 = Version{Time: 1, Node: "a"}, Version{Time: 2, Node: "a"}
 
 // newAck returns an answer with a version, and the incarnations of all owners.
 func newAck(v Version, incarnations ...uint64) ack {
-	return ack{incarnations: incarnations, recovered: bothSides, record: Record{Version: v}}
+	return ack{incarnations: incarnations, recovered: [placement.Sides]bool{true, true}, record: Record{Version: v}}
+}
+
+// newTestView returns a view in which every letter is a node.
+func newTestView(n, w int, p placement.Phase, before, after string) *placement.View {
+	m := placement.Membership{Settings: placement.Settings{N: n, W: w}, Phase: p, VirtualNodes: 1}
+	for side, names := range []string{before, after} {
+		for _, name := range names {
+			m.Epochs[side].Nodes = append(m.Epochs[side].Nodes, ring.Node{Name: string(name)})
+		}
+	}
+	v, err := placement.NewView("a", m, &placement.View{})
+	if err != nil {
+		panic(err)
+	}
+	return v
 }
 
 // tallyOf returns a tally with the answers of the first of n owners. W is n.
 func tallyOf(n int, acks ...ack) *tally {
-	names := strings.Split("abcdefghi", "")[:n]
-	t := newTally(&view{membership: membership{settings: settings{n: n, w: n}, phase: stable}}, newGroup("", [sides][]string{names, names}))
+	v := newTestView(n, n, placement.Stable, "abcdefghi"[:n], "abcdefghi"[:n])
+	t := newTally(v, v.Groups[0])
 	for i, a := range acks {
 		t.add(i, a, nil)
 	}
@@ -53,10 +70,10 @@ func TestTheLargestGroupOfHoldersCounts(t *testing.T) {
 }
 
 func TestAWriteNeedsOldAndNewOwnersDuringAChange(t *testing.T) {
-	for _, p := range []phase{copying, switching} {
-		v := newTestState(t, "a", threeOwners, p, "abc", "cde").view
+	for _, p := range []placement.Phase{placement.Copying, placement.Switching} {
+		v := newTestView(3, 2, p, "abc", "cde")
 		for names, want := range map[string]bool{"abc": false, "cde": false, "abd": false, "bcd": true, "abde": true} {
-			tally := newTally(v, v.groups[0])
+			tally := newTally(v, v.Groups[0])
 			for _, name := range names {
 				tally.add(int(name-'a'), newAck(v1, 1, 1, 1, 1, 1), nil)
 			}

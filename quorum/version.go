@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -52,7 +53,7 @@ func (v Version) String() string {
 }
 
 // maxTime is the highest Time. It is in the year 2116.
-const maxTime = 1 << 62
+const maxTime = core.MaxTime
 
 // AppendBinary appends the encoding of v to b: at most 22 bytes and the name of the
 // node. It fails with [ErrInvalid] if Node is too long or Time is out of bounds,
@@ -61,7 +62,7 @@ func (v Version) AppendBinary(b []byte) ([]byte, error) {
 	if err := v.check(); err != nil {
 		return b, err
 	}
-	return appendEncoded(b, versionFormat, &v), nil
+	return appendEncoded(b, format1, v.code), nil
 }
 
 // MarshalBinary returns the encoding of v, like AppendBinary.
@@ -71,7 +72,7 @@ func (v Version) MarshalBinary() ([]byte, error) { return v.AppendBinary(nil) }
 // it fails with [ErrCorrupt] or [ErrNewerFormat], v is unchanged.
 func (v *Version) UnmarshalBinary(data []byte) error {
 	var decoded Version
-	err := decode(data, versionFormat, &decoded)
+	err := decode(data, format1, decoded.code)
 	if err == nil {
 		*v = decoded
 	}

@@ -3,23 +3,21 @@ package quorum
 import (
 	"math"
 
-	"github.com/parley-go/parley/ring"
+	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/quorum/internal/core"
+	"github.com/parley-go/parley/quorum/internal/hashtree"
+	"github.com/parley-go/parley/quorum/internal/placement"
 	"github.com/parley-go/parley/transport"
 )
 
-// A request is wireFormat, a header and the body that its kind demands. A reply is a
-// replyKind and a body.
+// A request is a header and the body that its kind demands. A reply is a replyKind and a
+// body, in the format of the request.
 const (
-	wireFormat    format = 2
-	stateFormat   format = 2
-	recordFormat  format = 1
-	versionFormat format = 1
-	sessionFormat format = 1
-
 	maxName   = transport.MaxName
-	maxRecord = 2 << 20  // bytes of a Record.Value; above MaxValue only for merged siblings
-	maxPage   = 62 << 10 // bytes of a reply of repair, unless a single element is larger
-	maxBatch  = 256      // ranges or keys in a request of repair
+	maxOwners = 2 * MaxReplicas // of a key while the members change
+	maxRecord = 2 << 20         // bytes of a Record.Value; above MaxValue only for merged siblings
+	maxPage   = 62 << 10        // bytes of a reply of repair, unless a single element is larger
+	maxBatch  = 256             // ranges or keys in a request of repair
 )
 
 // A requestKind says what a request asks for.
@@ -30,27 +28,44 @@ const (
 	getRecord                            // keyRequest: return the record
 	putRecord                            // keyRequest: store a new write
 	repairRecord                         // keyRequest: store a record that was read from a node
-	writeSibling                         // keyRequest: apply a siblingWrite, and return the record
+	writeSibling                         // keyRequest: prepare a siblingWrite, and store the record at once
 	fetchRecords                         // repairRequest: return the records of keys
 	compareRanges                        // repairRequest: return the summaries of ranges
-	getReport                            // identity: return a report
-	adoptView                            // membership: enter this view, if it is a later one
-	canJoin                              // membership: return a refusal
-	requestVote                          // proposal: return a vote
+	getReport                            // core.Greeting: return a core.Report
+	adoptView                            // core.Introduction: enter this view, if it is a later one
+	canJoin                              // core.Introduction: return a refusal
+	requestVote                          // core.Proposal: return a core.VoteReply
+
+	// Since format 3:
+	prepareSibling // keyRequest: return the record that a siblingWrite would give
+	releaseSibling // keyRequest: that record will never be stored
 )
 
 type header struct {
-	kind requestKind
-	view viewID
+	format uint8
+	kind   requestKind
+	view   placement.ID // since format 3, Hash also covers the cluster
 }
 
-func (h *header) code(c *codec) {
-	wireFormat.code(c)
-	codeInteger(c, &h.kind, requestVote)
-	c.require(h.kind != 0)
-	codeInteger(c, &h.view.epoch, math.MaxUint64)
-	codeInteger(c, &h.view.phase, stable)
-	c.fixed(&h.view.hash)
+func newHeader(format uint8, kind requestKind, view placement.ID, cluster uint64) header {
+	if format != core.Format2 {
+		view.Hash ^= cluster
+	} else if kind == prepareSibling {
+		kind = writeSibling
+	}
+	return header{format, kind, view}
+}
+
+func (h *header) code(c *codec.Codec) {
+	c.Version = h.format
+	if c.Format(core.Format2, core.Format3); c.Decoding && len(c.Data) > 0 {
+		h.format = c.Version
+	}
+	codec.Bounded(c, &h.kind, releaseSibling)
+	c.Require(h.kind != 0 && (h.kind <= requestVote || h.format != core.Format2))
+	codec.Int(c, &h.view.Epoch)
+	codec.Bounded(c, &h.view.Phase, placement.Stable)
+	codec.Fixed(c, &h.view.Hash)
 }
 
 // A replyKind says what a reply contains.
@@ -58,188 +73,112 @@ type replyKind uint8
 
 const (
 	replyOK              replyKind = iota // what the request asked for
-	replyOtherView                        // the membership of the replying node
+	replyOtherView                        // the core.Introduction of the replying node
 	replySkew                             // a SkewError
-	replyTooOld                           // nothing; see marks.accepts
+	replyTooOld                           // nothing; see core.Marks
 	replyTooManySiblings                  // nothing
+
+	// Since format 3:
+	replyDamaged // nothing
+	replyFailed  // a refusal
 )
 
-func (k *replyKind) code(c *codec) { codeInteger(c, k, replyTooManySiblings) }
+func (k *replyKind) code(c *codec.Codec) { codec.Bounded(c, k, replyFailed) }
 
-// nothing is an empty body.
-type nothing struct{}
-
-func (nothing) code(*codec) {}
-
-// A refusal says why a node cannot become a member, or is empty if it can.
+// A refusal says why a node cannot do something, or is empty if it can.
 type refusal string
 
-func (r *refusal) code(c *codec) { c.string((*string)(r), maxRecord) }
+func (r *refusal) code(c *codec.Codec) { codec.String(c, (*string)(r), maxRecord) }
 
 // A keyRequest is a request about one key.
 type keyRequest struct {
 	kind       requestKind // is in the header
 	key        string
 	record     Record
-	ignoreSkew bool         // putRecord: an owner has accepted the Time already, so ignore MaxSkew
-	settled    int64        // repairRecord: the mark of the node that the record was read from
-	sibling    siblingWrite // writeSibling
+	ignoreSkew bool  // putRecord: an owner has accepted the Time already, so ignore MaxSkew
+	settled    int64 // repairRecord: the mark of the node that the record was read from
+	sibling    siblingWrite
 }
 
-func (q *keyRequest) code(c *codec) {
-	c.key(&q.key)
+func (q *keyRequest) code(c *codec.Codec) {
+	codeKey(c, &q.key)
 	switch q.kind {
 	case putRecord, repairRecord:
-		c.bool(&q.ignoreSkew)
-		codeInteger(c, &q.settled, maxTime)
+		codec.StrictBool(c, &q.ignoreSkew)
+		codec.Bounded(c, &q.settled, maxTime)
 		q.record.code(c)
-		c.require(!q.record.Version.IsZero())
-	case writeSibling:
-		c.bool(&q.sibling.deletes)
-		c.bytes(&q.sibling.seen, maxRecord)
-		c.bytes(&q.sibling.value, MaxValue)
+		c.Require(!q.record.Version.IsZero())
+	case writeSibling, prepareSibling, releaseSibling:
+		codec.StrictBool(c, &q.sibling.deletes)
+		codec.CopiedBytes(c, &q.sibling.seen, maxRecord)
+		codec.CopiedBytes(c, &q.sibling.value, MaxValue)
+		if c.Version != core.Format2 {
+			codec.Fixed(c, &q.sibling.id)
+		}
 	}
 }
 
-func (a *ack) code(c *codec) {
-	list(c, &a.incarnations, maxOwners, c.fixed)
-	c.sides(&a.recovered)
-	a.marks.code(c)
+func (a *ack) code(c *codec.Codec) {
+	codec.FixedList(c, &a.incarnations, maxOwners)
+	core.CodeSides(c, &a.recovered)
+	a.Marks.Code(c)
+	if c.Version != core.Format2 {
+		codec.Int(c, &a.digest)
+	}
 	a.record.code(c)
 }
 
-func (c *codec) sides(p *[sides]bool) {
-	c.bool(&p[oldSide])
-	c.bool(&p[newSide])
-}
-
-// code omits the drained mark, because only reports carry it.
-func (m *marks) code(c *codec) {
-	codeInteger(c, &m.writeFloor, maxTime)
-	codeInteger(c, &m.settled, maxTime)
-	codeInteger(c, &m.purged, maxTime)
-}
-
-func (v *Version) code(c *codec) {
-	if normalized := v.normalized(); !c.decoding {
-		v = &normalized
-	}
-	codeInteger(c, &v.Time, maxTime)
-	codeInteger(c, &v.Logical, math.MaxUint32)
-	codeInteger(c, &v.Nonce, math.MaxUint32)
-	c.string(&v.Node, maxName)
-}
-
-func (r *Record) code(c *codec) {
-	r.Version.code(c)
-	c.bool(&r.Deleted)
-	c.bytes(&r.Value, maxRecord)
-}
-
-func (e *SkewError) code(c *codec) {
+func (e *SkewError) code(c *codec.Codec) {
 	e.Version.code(c)
-	codeInteger(c, &e.Ahead, math.MaxInt64)
-	codeInteger(c, &e.Bound, math.MaxInt64)
-}
-
-func (id *identity) code(c *codec) {
-	c.fixed(&id.incarnation)
-	c.fixed(&id.yourIncarnation)
-	c.sides(&id.recovered)
-}
-
-func (r *report) code(c *codec) {
-	r.identity.code(c)
-	r.marks.code(c)
-	codeInteger(c, &r.drained, maxTime)
-	codeInteger(c, &r.expired, maxTime)
-	list(c, &r.incarnations, 2*MaxNodes, c.fixed)
-	c.fixed(&r.sum)
-	r.vote.code(c)
-}
-
-func (e *Epoch) code(c *codec) {
-	codeInteger(c, &e.Number, math.MaxUint64)
-	list(c, &e.Nodes, MaxNodes, func(n *ring.Node) {
-		c.string(&n.Name, maxName)
-		c.string(&n.Zone, maxName)
-		codeInteger(c, &n.Weight, ring.MaxWeight)
-	})
-}
-
-func (m *membership) code(c *codec) {
-	codeInteger(c, &m.n, MaxReplicas)
-	codeInteger(c, &m.w, MaxReplicas)
-	c.bool(&m.siblings)
-	c.fixed(&m.cluster)
-	codeInteger(c, &m.virtualNodes, ring.MaxVirtualNodes)
-	codeInteger(c, &m.phase, stable)
-	m.epochs[oldSide].code(c)
-	m.epochs[newSide].code(c)
-	list(c, &m.removed, MaxNodes, func(name *string) { c.string(name, maxName) })
-}
-
-func (p *proposal) code(c *codec) {
-	c.fixed(&p.ballot)
-	p.epoch.code(c)
-}
-
-func (v *vote) code(c *codec) {
-	c.fixed(&v.promised)
-	v.accepted.code(c)
-}
-
-// code codes the fields that survive a restart. After decoding, the view has only its
-// membership.
-func (s *state) code(c *codec) {
-	stateFormat.code(c)
-	if c.decoding {
-		s.view = &view{}
-	}
-	c.string(&s.self, maxName)
-	s.view.code(c)
-	c.fixed(&s.incarnation)
-	c.sides(&s.recovered)
-	s.marks.code(c)
-	s.vote.code(c)
-	list(c, &s.peers, 2*MaxNodes, func(p *peer) {
-		c.string(&p.name, maxName)
-		c.fixed(&p.incarnation)
-	})
+	codec.Bounded(c, &e.Ahead, math.MaxInt64)
+	codec.Bounded(c, &e.Bound, math.MaxInt64)
 }
 
 // A repairRequest asks for the summaries of ranges or for the records of keys.
 type repairRequest struct {
 	incarnation uint64 // of the receiver when the round began
-	ranges      []prefix
+	ranges      []hashtree.Prefix
 	keys        []string
 }
 
-func (q *repairRequest) code(c *codec) {
-	c.fixed(&q.incarnation)
-	list(c, &q.ranges, maxBatch, func(p *prefix) {
-		codeInteger(c, &p.depth, maxDepth)
-		codeInteger(c, &p.digits, 1<<(4*p.depth)-1)
-	})
-	list(c, &q.keys, maxBatch, c.key)
+func (q *repairRequest) code(c *codec.Codec) {
+	codec.Fixed(c, &q.incarnation)
+	for i := range codec.Len(c, &q.ranges, maxBatch) {
+		p := &q.ranges[i]
+		codec.Bounded(c, &p.Depth, hashtree.MaxDepth)
+		codec.Bounded(c, &p.Digits, 1<<(4*p.Depth)-1)
+	}
+	for i := range codec.Len(c, &q.keys, maxBatch) {
+		codeKey(c, &q.keys[i])
+	}
 }
 
 // A repairReply answers as many elements of the request as fit, and at least one.
 type repairReply struct {
-	summaries []summary
+	summaries []hashtree.Summary
 	records   []Record
+	damaged   []int // the positions of the records that the node cannot read
 }
 
-func (r *repairReply) code(c *codec) {
-	list(c, &r.summaries, maxBatch, func(s *summary) { s.code(c) })
-	list(c, &r.records, maxBatch, func(r *Record) { r.code(c) })
+func (r *repairReply) code(c *codec.Codec) {
+	for i := range codec.Len(c, &r.summaries, maxBatch) {
+		codeSummary(c, &r.summaries[i])
+	}
+	for i := range codec.Len(c, &r.records, maxBatch) {
+		r.records[i].code(c)
+	}
+	if c.Version != core.Format2 {
+		for i := range codec.Len(c, &r.damaged, maxBatch) {
+			codec.Bounded(c, &r.damaged[i], maxBatch)
+		}
+	}
 }
 
-func (s *summary) code(c *codec) {
-	list(c, &s.sums, fanOut, c.fixed)
-	c.require(len(s.sums)%fanOut == 0)
-	list(c, &s.entries, math.MaxInt32, func(e *indexEntry) {
-		c.key(&e.key)
-		c.fixed(&e.digest)
-	})
+func codeSummary(c *codec.Codec, s *hashtree.Summary) {
+	codec.FixedList(c, &s.Sums, hashtree.FanOut)
+	c.Require(len(s.Sums)%hashtree.FanOut == 0)
+	for i := range codec.Len(c, &s.Entries, math.MaxInt32) {
+		codeKey(c, &s.Entries[i].Key)
+		codec.Fixed(c, &s.Entries[i].Digest)
+	}
 }

@@ -5,74 +5,112 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/quorum/internal/core"
+	"github.com/parley-go/parley/quorum/internal/hashtree"
+	"github.com/parley-go/parley/quorum/internal/placement"
 	"github.com/parley-go/parley/ring"
 )
 
-var update = flag.Bool("update", false, "rewrite testdata/formats.golden")
+var update = flag.Bool("update", false, "create golden files that are missing")
 
-// samples returns a message of every type, with all fields set that are encoded.
-func samples() []message {
-	epoch := Epoch{7, []ring.Node{{Name: "a", Zone: "z", Weight: 2}}}
-	m := membership{settings{3, 2, true}, 9, 128, copying, [sides]Epoch{{}, epoch}, []string{"b"}}
-	record := Record{Version{300, 2, "ab", 1, 0}, true, []byte("v")}
-	saved, recovered := marks{writeFloor: 4, settled: 2, purged: 1}, [sides]bool{true, false}
-	return []message{
-		&header{putRecord, m.id()},
-		&keyRequest{kind: getRecord, key: "k"},
-		&keyRequest{kind: putRecord, key: "k", record: record, ignoreSkew: true, settled: 5},
-		&keyRequest{kind: writeSibling, key: "k", sibling: siblingWrite{[]byte("s"), []byte("v"), true}},
-		&ack{[]uint64{1, 2}, recovered, saved, record},
-		&SkewError{record.Version, time.Hour, time.Second},
-		&report{identity{1, 2, recovered}, marks{4, 3, 2, 1}, 5, []uint64{6}, 7, vote{2, proposal{1, epoch}}},
-		&repairRequest{1, []prefix{{}, {math.MaxUint64, maxDepth}}, []string{"k"}},
-		&repairReply{[]summary{{sums: make([]uint64, fanOut)}, {entries: []indexEntry{{key: "k", digest: digestOf("k", record)}}}}, []Record{record}},
-		&sessionEntries{{1, hashVersion(record.Version)}},
-		&state{
-			self: "a", view: &view{membership: m}, incarnation: 5, recovered: recovered, marks: saved,
-			vote: vote{2, proposal{1, epoch}}, peers: []peer{{name: "b", incarnation: 3}},
-		},
-	}
+// A sample is a message with all fields set that its format has.
+type sample struct {
+	name    string
+	encoded []byte
+	// decode decodes into an empty message, and returns the encoding of the result.
+	decode func(data []byte) ([]byte, error)
 }
 
-// emptyLike returns an empty message of the same type.
-func emptyLike(m message) message {
-	if q, ok := m.(*keyRequest); ok {
-		return &keyRequest{kind: q.kind}
-	}
-	return reflect.New(reflect.TypeOf(m).Elem()).Interface().(message)
-}
-
-func TestTheFormatsAreFrozen(t *testing.T) {
-	var text []byte
-	for _, m := range samples() {
-		data, decoded := encode(m), emptyLike(m)
-		text = fmt.Appendf(text, "%T %x\n", m, data)
-		require.NoError(t, decode(data, decoded))
-		require.Equal(t, m, decoded)
-		require.ErrorIs(t, decode(append(data, 0), emptyLike(m)), ErrCorrupt)
-		for n := range data {
-			require.ErrorIs(t, decode(data[:n], emptyLike(m)), ErrCorrupt)
+func newSample[T any](name string, format uint8, value, empty T, code func(*T, *codec.Codec)) sample {
+	in := func(v *T) message {
+		return func(c *codec.Codec) {
+			c.Version = format
+			code(v, c)
 		}
 	}
-	if *update {
-		require.NoError(t, os.WriteFile("testdata/formats.golden", text, 0o644))
+	return sample{name, encode(in(&value)), func(data []byte) ([]byte, error) {
+		decoded := empty
+		if err := decode(data, in(&decoded)); err != nil {
+			return nil, err
+		}
+		return encode(in(&decoded)), nil
+	}}
+}
+
+func samples(f uint8) []sample {
+	epoch := placement.Epoch{Number: 7, Nodes: []ring.Node{{Name: "a", Zone: "z", Weight: 2}}}
+	m := placement.Membership{
+		Settings: placement.Settings{N: 3, W: 2, Siblings: true}, Origin: 9, VirtualNodes: 128, Phase: placement.Copying,
+		Epochs: [placement.Sides]placement.Epoch{{}, epoch}, Removed: []string{"b"},
+	}
+	record := Record{Version{Time: 300, Logical: 2, Node: "ab", Nonce: 1}, true, []byte("v")}
+	marks, recovered := core.Marks{WriteFloor: 4, Drained: 3, Settled: 2, Purged: 1}, [placement.Sides]bool{true, false}
+	vote := core.Vote{Promised: 2, Accepted: core.Proposal{Ballot: 1, Epoch: epoch}}
+	report := core.Report{
+		Greeting: core.Greeting{Incarnation: 1, YourIncarnation: 2, Recovered: recovered},
+		Marks:    marks, Expired: 5, Incarnations: []uint64{6}, Sum: 7, Vote: vote,
+		Replaced: true, Gaps: core.Gaps{{From: 8, To: 9}}, Downtime: core.Gap{From: 10, To: 11}, Keys: 12, Percent: 13, Failure: "f",
+	}
+	ranges := []hashtree.Prefix{{}, {Digits: math.MaxUint64, Depth: hashtree.MaxDepth}}
+	summaries := []hashtree.Summary{{Sums: make([]uint64, hashtree.FanOut)}, {Entries: []hashtree.Entry{{Key: "k", Digest: digestOf("k", record)}}}}
+	introduction := core.Introduction{Membership: m, Lineage: core.Lineage{Founders: []uint64{5, 6}, Bound: true}}
+	ofKey := func(q keyRequest) sample {
+		return newSample("keyRequest", f, q, keyRequest{kind: q.kind}, (*keyRequest).code)
+	}
+	return []sample{
+		newSample("header", f, newHeader(f, putRecord, m.ID(), 5), header{}, (*header).code),
+		ofKey(keyRequest{kind: getRecord, key: "k"}),
+		ofKey(keyRequest{kind: putRecord, key: "k", record: record, ignoreSkew: true, settled: 5}),
+		ofKey(keyRequest{kind: prepareSibling, key: "k", sibling: siblingWrite{[]byte("s"), []byte("v"), true, 6}}),
+		newSample("ack", f, ack{[]uint64{1, 2}, recovered, marks, 9, record}, ack{}, (*ack).code),
+		newSample("SkewError", f, SkewError{record.Version, time.Hour, time.Second}, SkewError{}, (*SkewError).code),
+		newSample("report", f, report, core.Report{}, (*core.Report).Code),
+		newSample("repairRequest", f, repairRequest{1, ranges, []string{"k"}}, repairRequest{}, (*repairRequest).code),
+		newSample("repairReply", f, repairReply{summaries, []Record{record}, []int{3}}, repairReply{}, (*repairReply).code),
+		newSample("sessionEntries", f, sessionEntries{{1, hashVersion(record.Version)}}, nil, (*sessionEntries).code),
+		newSample("introduction", f, introduction, core.Introduction{}, (*core.Introduction).Code),
+		newSample("vote", f, core.VoteReply{Vote: vote, Incarnations: []uint64{3}}, core.VoteReply{}, (*core.VoteReply).Code),
+		newSample("refusal", f, refusal("no"), "", (*refusal).code),
+	}
+}
+
+// The tests of package core check the saved state.
+func TestTheFormatsAreFrozen(t *testing.T) {
+	lines := map[uint8][]string{}
+	for _, format := range []uint8{core.Format2, core.Format3} {
+		for _, s := range samples(format) {
+			lines[format] = append(lines[format], fmt.Sprintf("*quorum.%s %x\n", s.name, s.encoded))
+			again, err := s.decode(s.encoded)
+			require.NoError(t, err)
+			require.Equal(t, s.encoded, again)
+			_, err = s.decode(append(s.encoded, 0))
+			require.ErrorIs(t, err, ErrCorrupt)
+			for n := range s.encoded {
+				_, err = s.decode(s.encoded[:n])
+				require.ErrorIs(t, err, ErrCorrupt)
+			}
+		}
 	}
 	golden, err := os.ReadFile("testdata/formats.golden")
 	require.NoError(t, err)
-	require.Equal(t, string(golden), string(text))
+	require.Equal(t, slices.Collect(strings.Lines(string(golden)))[:10], lines[core.Format2][:10])
+	requireGolden(t, "testdata/release2/messages.golden", strings.Join(lines[core.Format2][10:], ""))
+	requireGolden(t, "testdata/release3/messages.golden", strings.Join(lines[core.Format3], ""))
+	requireGolden(t, "testdata/release3/kinds.golden", fmt.Sprintln("requests", prepareSibling, releaseSibling, "replies", replyDamaged, replyFailed))
 }
 
 func TestNewerFormatsAreNotCorrupt(t *testing.T) {
 	for _, err := range []error{
-		new(Version).UnmarshalBinary([]byte{9}), new(Record).UnmarshalBinary([]byte{9}),
-		new(Session).UnmarshalText([]byte("CQ")), decode([]byte{9}, &state{}),
+		new(Version).UnmarshalBinary([]byte{2}), new(Record).UnmarshalBinary([]byte{2}), new(Session).UnmarshalText([]byte("CQ")),
+		decode([]byte{4}, core.New("a", placement.Membership{}).Code), decode([]byte{4}, new(received).decode),
 	} {
 		require.ErrorIs(t, err, ErrNewerFormat)
 		require.NotErrorIs(t, err, ErrCorrupt)
@@ -80,27 +118,30 @@ func TestNewerFormatsAreNotCorrupt(t *testing.T) {
 }
 
 func TestMessagesOfAStoreAreNotTooLong(t *testing.T) {
-	record := Record{Version{maxTime, math.MaxUint32, strings.Repeat("n", maxName), math.MaxUint32, 0}, false, make([]byte, MaxValue)}
-	require.Less(t, len(encode(&header{}, &keyRequest{kind: putRecord, key: strings.Repeat("k", MaxKey), record: record})), 64<<10)
-	require.Less(t, len(encode(&ack{incarnations: make([]uint64, maxOwners), record: record})), 64<<10)
+	version := Version{Time: maxTime, Logical: math.MaxUint32, Node: strings.Repeat("n", maxName), Nonce: math.MaxUint32}
+	q := keyRequest{kind: putRecord, key: strings.Repeat("k", MaxKey), record: Record{Version: version, Value: make([]byte, MaxValue)}}
+	a := ack{incarnations: make([]uint64, maxOwners), record: q.record}
+	require.Less(t, len(encode(new(header).code, q.code)), 64<<10)
+	require.Less(t, len(encode(a.code)), 64<<10)
 }
 
 // FuzzDecode checks that no input makes a decoder panic, and that whatever can be
 // decoded encodes to the same value.
 func FuzzDecode(f *testing.F) {
-	all := samples()
-	for _, m := range all {
-		f.Add(encode(m))
-		f.Add(encode(all[0], m))
+	all := slices.Concat(samples(core.Format3), samples(core.Format2))
+	for _, s := range all {
+		f.Add(s.encoded)
+		f.Add(slices.Concat(all[0].encoded, s.encoded))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		_, _, _ = decodeRequest(data)
-		_, _ = decodeReply(data, &ack{})
+		_ = decode(data, new(received).decode)
+		_, _ = decodeReply(data, core.Format3, new(ack).code)
 		_ = new(Session).UnmarshalText(data)
-		for _, sample := range all {
-			if m, again := emptyLike(sample), emptyLike(sample); decode(data, m) == nil {
-				require.NoError(t, decode(encode(m), again))
-				require.Equal(t, m, again)
+		for _, s := range all {
+			if first, err := s.decode(data); err == nil {
+				second, err := s.decode(first)
+				require.NoError(t, err)
+				require.Equal(t, first, second)
 			}
 		}
 	})

@@ -1,0 +1,64 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/quorum/internal/placement"
+)
+
+func TestWhenCopyingMayEnd(t *testing.T) {
+	for name, test := range map[string]struct {
+		recovered, copying, down string
+		want                     bool
+	}{
+		"all have the keys":          {"bcd", "", "", true},
+		"a member is still copying":  {"bd", "c", "", false},
+		"a member is down":           {"bd", "", "c", true},
+		"the joining node is down":   {"bc", "", "d", false},
+		"only one owner has the key": {"d", "", "bc", false},
+	} {
+		n := newTestNode(t, "a", changing("abc", "bcd"))
+		n.hear(test.recovered, n.report(bothSides, Marks{}))
+		n.hear(test.copying, n.report(noSide, Marks{}))
+		n.miss(test.down)
+		require.Equal(t, test.want, n.MaySwitch(), name)
+		require.Equal(t, placement.Copying, n.view.Phase, "only a vote ends the phase")
+	}
+}
+
+func TestAChangeIsNotCompleteIfAMemberStopsWhileItCopies(t *testing.T) {
+	for _, seen := range []string{"", "c"} {
+		n := newTestNode(t, "a", changing("abc", "bcd"))
+		n.hear(seen, n.report(noSide, Marks{}))
+		n.miss("c")
+		n.do(Chosen{n.view, epochOf(1, "bcd")})
+		n.hear("d", n.report(bothSides, Marks{}))
+		require.Equal(t, placement.Switching, n.view.Phase, "b and c could still answer reads")
+		n.hear("b", n.report(bothSides, Marks{}))
+		require.Equal(t, placement.Stable, n.view.Phase)
+		n.hear("bd", n.report(bothSides, Marks{}))
+		require.Equal(t, seen == "", n.IsChangeComplete())
+	}
+}
+
+func TestWhichEpochMayReplaceAChange(t *testing.T) {
+	for name, test := range map[string]struct {
+		epoch            placement.Epoch
+		down             string
+		oldRelease, want bool
+	}{
+		"the old nodes":           {epochOf(2, "abc"), "", false, true},
+		"the same number":         {epochOf(1, "abc"), "", false, false},
+		"without a live joiner":   {epochOf(2, "abcd"), "", false, false},
+		"without a dead joiner":   {epochOf(2, "abcd"), "e", false, true},
+		"with the dead joiner":    {epochOf(2, "abce"), "e", false, false},
+		"a member runs release 2": {epochOf(2, "abc"), "", true, false},
+	} {
+		n := newTestNode(t, "a", changing("abc", "abcde"))
+		n.hear("bcde", &Report{OldRelease: test.oldRelease})
+		n.miss(test.down)
+		require.Equal(t, test.want, n.MayPropose(test.epoch), name)
+	}
+}

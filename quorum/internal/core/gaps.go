@@ -1,0 +1,119 @@
+package core
+
+import (
+	"cmp"
+	"slices"
+)
+
+// An outdated node deletes an old record if the other owners lack it, because that usually
+// means that the key was deleted. It can also mean that the cluster has lost the write,
+// and that this node has the last copy. So the members remember the gaps in their history,
+// and a node keeps its records from a gap that is new to it. A gap arises in two ways:
+//
+//   - A node recovers, or heals a record, although too few owners still have their data.
+//   - All owners of some keys were down at the same time. They cannot tell whether they have
+//     come back with old disks. If they have not, no acknowledged write is in the gap.
+
+// A Gap is a range of Times in which the cluster may have lost writes. It excludes To.
+type Gap struct{ From, To int64 }
+
+func (g Gap) isEmpty() bool { return g.From >= g.To }
+
+// Gaps are sorted and do not overlap. The elements never change.
+type Gaps []Gap
+
+const maxGaps = 32
+
+func (gaps Gaps) cover(g Gap) bool {
+	return slices.ContainsFunc(gaps, func(known Gap) bool { return known.From <= g.From && g.To <= known.To })
+}
+
+// with returns the union of gaps and g. Above maxGaps, it joins the two oldest.
+func (gaps Gaps) with(g Gap) Gaps {
+	var all Gaps
+	for _, known := range gaps {
+		if known.To < g.From || g.To < known.From {
+			all = append(all, known)
+		} else {
+			g = Gap{min(g.From, known.From), max(g.To, known.To)}
+		}
+	}
+	all = append(all, g)
+	slices.SortFunc(all, func(a, b Gap) int { return cmp.Compare(a.From, b.From) })
+	if len(all) > maxGaps {
+		all[1].From = all[0].From
+		return all[1:]
+	}
+	return all
+}
+
+func (s *State) addGap(g Gap) {
+	if !g.isEmpty() && !s.gaps.cover(g) {
+		s.gaps, s.unshared, s.sharedAt = s.gaps.with(g), s.unshared.with(g), 0
+	}
+}
+
+// learnGaps adds the gaps that follow from a new report.
+func (s *State) learnGaps(r *Report, env Env) {
+	for _, g := range r.Gaps {
+		s.addGap(g)
+	}
+	if r.OldRelease && !s.lineage.has(r.Incarnation) && s.Cluster() != 0 && r.Purged > s.marks.Settled && !env.Empty {
+		s.unshared = s.unshared.with(Gap{0, env.Latest}) // nothing proves that the sender shares this node's history
+	}
+	if s.downtime.isEmpty() || r.Downtime.isEmpty() {
+		return
+	}
+	for _, g := range s.view.Groups {
+		for _, owners := range g.Sides {
+			s.addGap(s.commonDowntime(g.Names(owners)))
+		}
+	}
+}
+
+func (s *State) commonDowntime(names []string) Gap {
+	common := Gap{0, MaxTime}
+	for _, name := range names {
+		var own Gap
+		if name == s.self {
+			own = s.downtime
+		} else if r := s.peer(name).Report; r != nil {
+			own = r.Downtime
+		}
+		common = Gap{max(common.From, own.From), min(common.To, own.To)}
+	}
+	return common
+}
+
+// forgetSharedGaps ends the protection of records that the other owners have copied.
+func (s *State) forgetSharedGaps() {
+	if s.LacksKeys() || s.marks.Drained == 0 || s.anyPeer(func(p *Peer) bool { return p.Copied == nil }) {
+		s.sharedAt = 0
+		return
+	}
+	s.downtime = Gap{}
+	if s.sharedAt == 0 {
+		s.sharedAt = s.marks.WriteFloor + 1
+	}
+	// Under load the sums are rarely equal. But a peer that has settled beyond the present
+	// floor has made a whole round with this node since.
+	if s.allPeers(func(p *Peer) bool {
+		return p.Equal && slices.Equal(p.Copied.Gaps, s.gaps) || p.Copied.Settled >= s.sharedAt
+	}) {
+		s.unshared = nil
+	}
+}
+
+// MayBeLastCopy reports whether the cluster may have lost a record that has the Time t.
+func (s *State) MayBeLastCopy(t int64) bool { return s.unshared.cover(Gap{t, t + 1}) }
+
+// RecordLost is the event that the node replaces a damaged record, although the other owners
+// may lack its last write.
+type RecordLost struct {
+	Since int64 // the write was not before this Time
+}
+
+func (e RecordLost) apply(s *State, env Env) error {
+	s.addGap(Gap{e.Since, env.Latest})
+	return nil
+}

@@ -1,0 +1,163 @@
+package core
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/parley-go/parley/quorum/internal/placement"
+)
+
+// A Lineage is the identity of a cluster: the incarnations that its members had when it was
+// founded, or upgraded from a release without identities. They are random, so two nodes
+// share their history if they have one of them in common. Such nodes merge their lineages.
+// The members therefore need no vote to agree on one.
+type Lineage struct {
+	Founders []uint64 // sorted; empty until the node has founded or met a cluster
+	Bound    bool     // the node has records or has counted as a member, so it joins no other cluster
+}
+
+const maxFounders = 4 * placement.MaxNodes
+
+// ID returns the number that stands for the lineage in requests, or 0 if it is empty.
+func (l Lineage) ID() uint64 {
+	if len(l.Founders) == 0 {
+		return 0
+	}
+	return l.Founders[0]
+}
+
+func (l Lineage) has(incarnation uint64) bool { return slices.Contains(l.Founders, incarnation) }
+
+func (l Lineage) conflictsWith(other Lineage) bool {
+	return l.ID() != 0 && other.ID() != 0 && !slices.ContainsFunc(other.Founders, l.has)
+}
+
+// yieldsTo reports whether a node gives up its cluster when it meets another one.
+func (l Lineage) yieldsTo(other Lineage) bool {
+	return !l.Bound && (other.Bound || other.ID() < l.ID())
+}
+
+func (l *Lineage) add(founders []uint64) {
+	all := slices.DeleteFunc(placement.Union(l.Founders, founders), func(n uint64) bool { return n == 0 })
+	l.Founders = all[:min(len(all), maxFounders)]
+}
+
+// found gives the node a lineage of its own.
+func (s *State) found() { s.lineage.add(append(s.Incarnations(s.view.Members), s.incarnation)) }
+
+// Cluster returns the ID of the node's lineage.
+func (s *State) Cluster() uint64 { return s.lineage.ID() }
+
+// An Introduction is what two nodes exchange if their views or lineages differ. A node of
+// release 2 sends no lineage.
+type Introduction struct {
+	Membership placement.Membership
+	Lineage    Lineage
+}
+
+// Introduction returns that of this node. empty says that it has no records.
+func (s *State) Introduction(empty bool) *Introduction {
+	return &Introduction{s.view.Membership, Lineage{s.lineage.Founders, s.lineage.Bound || !empty}}
+}
+
+// Reasons why two nodes cannot work together.
+var (
+	ErrMismatch     = errors.New("quorum: nodes were started with different Configs")
+	ErrOtherCluster = errors.New("quorum: nodes belong to different clusters")
+)
+
+// CheckJoin returns why the node cannot enter the views of another node, or nil.
+func (s *State) CheckJoin(other Introduction, empty bool) error {
+	m, own := other.Membership, s.Introduction(empty).Lineage
+	if m.Settings != s.view.Settings || m.Origin != s.view.Origin && !s.hasNeverJoined() {
+		return s.mismatchError(m)
+	}
+	if own.Bound && own.conflictsWith(other.Lineage) {
+		return s.otherClusterError(other.Lineage)
+	}
+	return nil
+}
+
+// hasNeverJoined reports whether the node has never counted as a member, as far as it knows.
+// Its view is then only a guess.
+func (s *State) hasNeverJoined() bool {
+	return s.view.Epochs[placement.New].Number == 0 && !s.recovered[placement.New] && !s.lineage.Bound
+}
+
+func (s *State) mismatchError(m placement.Membership) error {
+	return fmt.Errorf("%w: %s has %s, and the other node has %s", ErrMismatch, s.self, s.view.Describe(), m.Describe())
+}
+
+const otherClusterAdvice = "both keep their data: stop the nodes of the wrong cluster, and start them with their right Storage or an empty one"
+
+func (s *State) otherClusterError(other Lineage) error {
+	return fmt.Errorf("%w: the Storage of %s is from cluster %016x, and that of the other node from %016x; %s",
+		ErrOtherCluster, s.self, s.Cluster(), other.ID(), otherClusterAdvice)
+}
+
+// CheckOldRelease returns an error if a member has gone back to release 2 with data that
+// this cluster has never seen. That release would delete the data when it gets a report.
+func (s *State) CheckOldRelease(name string, g Greeting) error {
+	p := s.peer(name)
+	if p.format != Format3 || !onEitherSide(g.Recovered) || g.Incarnation == p.Incarnation || s.lineage.has(g.Incarnation) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s runs an earlier release with a Storage that %s does not know; %s", ErrOtherCluster, name, s.self, otherClusterAdvice)
+}
+
+// ClusterError returns an error if at least half of the members belong to other clusters.
+func (s *State) ClusterError() (err error) {
+	others := 0
+	for i := range s.peers {
+		if errors.Is(s.peers[i].Err, ErrOtherCluster) {
+			others, err = others+1, s.peers[i].Err
+		}
+	}
+	if 2*others < len(s.peers) {
+		return nil
+	}
+	return err
+}
+
+// Adopt is the event that another node has introduced itself. This node takes over the
+// lineage, and the view if that is later than its own.
+type Adopt Introduction
+
+func (e Adopt) apply(s *State, env Env) error {
+	m, own := e.Membership, s.Introduction(env.Empty).Lineage
+	if own.conflictsWith(e.Lineage) {
+		if e.Lineage.yieldsTo(own) {
+			return nil
+		}
+		if err := s.CheckJoin(Introduction(e), env.Empty); err != nil {
+			return err
+		}
+		if err := s.leaveCluster(env); err != nil {
+			return err
+		}
+	}
+	switch id := m.ID(); {
+	case id.IsAfter(s.view.ID):
+		if err := s.CheckJoin(Introduction(e), env.Empty); err != nil {
+			return err
+		}
+		if err := s.enter(m); err != nil {
+			return err
+		}
+	case m.Settings != s.view.Settings, id != s.view.ID && !s.view.ID.IsAfter(id):
+		return s.mismatchError(m)
+	}
+	if s.Cluster() == 0 && e.Lineage.ID() != 0 && !e.Lineage.has(s.incarnation) {
+		s.forgetCopies() // they are from nodes that may have founded another cluster since
+	}
+	s.lineage.add(e.Lineage.Founders)
+	return nil
+}
+
+// leaveCluster forgets everything, as if the node had started with an empty Storage.
+func (s *State) leaveCluster(env Env) error {
+	*s = State{self: s.self, view: s.view, first: s.first, generation: s.generation, repairs: s.repairs, marks: firstMarks()}
+	s.beginIncarnation(env)
+	return s.enter(s.first)
+}

@@ -1,0 +1,55 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/quorum/internal/placement"
+)
+
+func TestWhichClusterANodeJoins(t *testing.T) {
+	of := func(bound bool, founders ...uint64) Lineage { return Lineage{founders, bound} }
+	for name, test := range map[string]struct {
+		own, other Lineage
+		hasRecords bool
+		cluster    uint64
+		epoch      uint64
+		err        error
+	}{
+		"a new node":                 {of(false), of(true, 7), false, 7, 2, nil},
+		"a common founder":           {of(true, 8, 9), of(true, 7, 9), true, 7, 2, nil},
+		"a peer of release 2":        {of(true, 8), of(false), true, 8, 2, nil},
+		"another cluster":            {of(true, 8), of(true, 7), false, 8, 1, ErrOtherCluster},
+		"records bind a node":        {of(false, 8), of(true, 7), true, 8, 1, ErrOtherCluster},
+		"a client follows":           {of(false, 8), of(true, 9), false, 9, 2, nil},
+		"a member follows no client": {of(true, 8), of(false, 7), false, 8, 1, nil},
+		"the lower of two clients":   {of(false, 8), of(false, 7), false, 7, 2, nil},
+	} {
+		n, later := newTestNode(t, "a", stable("abc")), stable("abd")
+		later.Epochs[placement.New].Number = 2
+		n.lineage, n.env.Empty = test.own, !test.hasRecords
+		require.ErrorIs(t, n.try(Adopt{later, test.other}), test.err, name)
+		require.Equal(t, test.cluster, n.Cluster(), name)
+		require.Equal(t, test.epoch, n.view.ID.Epoch, name)
+	}
+}
+
+func TestFoundingLeavesNoGap(t *testing.T) {
+	n := newTestNode(t, "a", stable("ab"))
+	n.lineage = Lineage{}
+	n.copyFrom("b", &Report{Greeting: Greeting{Incarnation: 7}})
+	require.Equal(t, Lineage{[]uint64{1, 7}, true}, n.lineage)
+	require.Empty(t, n.gaps)
+}
+
+func TestAMemberThatGoesBackToRelease2(t *testing.T) {
+	for g, want := range map[Greeting]error{
+		{1, 0, bothSides}: nil, {100, 0, bothSides}: nil, {5, 0, noSide}: nil, {5, 0, bothSides}: ErrOtherCluster,
+	} {
+		n := newTestNode(t, "a", stable("abc"))
+		n.hear("b", n.report(bothSides, Marks{}))
+		n.hear("b", &Report{Greeting: g, OldRelease: true})
+		require.ErrorIs(t, n.Peer("b").Err, want, g)
+	}
+}

@@ -1,0 +1,54 @@
+package core
+
+import (
+	"fmt"
+
+	"github.com/parley-go/parley/quorum/internal/placement"
+)
+
+// New returns the state of a node without a saved one. first is the membership from its
+// configuration. The driver decodes a saved state into the result with [State.Code], if there
+// is one, and then applies [Started].
+func New(self string, first placement.Membership) *State {
+	return &State{self: self, first: first, view: &placement.View{Membership: first}, marks: firstMarks()}
+}
+
+// Started is the first event of a node.
+type Started struct {
+	Self     string
+	Restored bool  // records may be missing or old
+	Newest   int64 // the highest Time of the node's records
+	Now      int64
+}
+
+func (e Started) apply(s *State, env Env) error {
+	m, saved := s.view.Membership, s.incarnation != 0
+	joined := !s.hasNeverJoined() // otherwise the node may still change its settings
+	if s.self != e.Self || joined && m.Settings != s.first.Settings {
+		return fmt.Errorf("Config.Storage belongs to node %s of %v: cannot use it for node %s of %v", s.self, m.Settings, e.Self, s.first.Settings)
+	}
+	if !joined {
+		m = s.first
+	}
+	vote := s.vote
+	if err := s.enter(m); err != nil {
+		return err
+	}
+	s.vote = vote
+	if s.upgrading && (joined || !env.Empty) && (onEitherSide(s.recovered) || s.anyPeer(func(p *Peer) bool { return p.Incarnation != 0 })) {
+		s.found()
+		s.lineage.Bound = onEitherSide(s.recovered)
+	}
+	if s.Cluster() == 0 && !env.Empty {
+		s.unshared = Gaps{{0, min(e.Newest+1, MaxTime)}} // nothing says which cluster the records are from
+	}
+	if saved && !e.Restored {
+		s.downtime = Gap{min(max(e.Newest+1, s.marks.Purged), MaxTime), e.Now}
+		if s.view.N == 1 || len(s.peers) == 1 { // no other owner was up
+			s.addGap(s.downtime)
+		}
+	} else {
+		s.beginIncarnation(env)
+	}
+	return nil
+}

@@ -1,0 +1,151 @@
+package quorum
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"strings"
+	"sync"
+
+	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/quorum/internal/core"
+	"github.com/parley-go/parley/quorum/internal/placement"
+	"github.com/parley-go/parley/transport"
+)
+
+// A messenger calls other nodes, each in the newest format that it knows. It is safe for
+// concurrent use.
+//
+// A node of release 2 rejects a request of format 3 unread, with an error of its handler. Later
+// releases put all their errors into the reply. So after a transport.RemoteError the messenger
+// repeats the request in format 2, and keeps to that format for keys and pages. The regular
+// requests for reports find out when the peer has been upgraded.
+type messenger struct {
+	config     Config
+	state      *stateKeeper
+	oldRelease sync.Map // the set of these peers
+}
+
+// A request is what a node asks in one view.
+type request struct {
+	kind requestKind
+	view *placement.View
+	body message
+	size int // estimate for a large body
+}
+
+func (m *messenger) isOldRelease(name string) bool {
+	_, old := m.oldRelease.Load(name)
+	return old
+}
+
+// call sends a request and decodes the reply. It returns the size of both. If the two nodes
+// have different views, the one that is behind adopts the later view. If that is this node,
+// the error is core.ErrViewChanged.
+func (m *messenger) call(ctx context.Context, to string, q request, reply message) (size int, err error) {
+	for range 3 {
+		other, size, err := m.exchange(ctx, to, q, reply)
+		if err != nil || other == nil {
+			return size, err
+		}
+		s, err := m.state.apply(ctx, core.Adopt(*other))
+		if err != nil || s.View() != q.view {
+			return 0, cmp.Or(err, core.ErrViewChanged)
+		}
+		if other.Membership.ID() == q.view.ID && other.Lineage.ID() == s.Cluster() {
+			continue
+		}
+		if _, _, err := m.exchange(ctx, to, request{kind: adoptView, view: q.view, body: m.state.introduction().Code}, nothing); err != nil {
+			return 0, err
+		}
+	}
+	return 0, ErrRecovering // the other node has lost the view again
+}
+
+func (m *messenger) callWithTimeout(ctx context.Context, to string, q request, reply message) (size int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, m.config.Timeout)
+	defer cancel()
+	return m.call(ctx, to, q, reply)
+}
+
+// exchange makes one call. other is set if the peer has another view or lineage.
+func (m *messenger) exchange(ctx context.Context, to string, q request, reply message) (other *core.Introduction, size int, err error) {
+	var data []byte
+	var h header
+	send := func(format uint8) {
+		h = newHeader(format, q.kind, q.view.ID, m.state.load().Cluster())
+		encoded := appendEncoded(make([]byte, 0, 96+q.size), h.code, q.body)
+		data, err = m.config.Transport.Call(ctx, to, m.config.Service, encoded)
+		size += len(encoded) + len(data)
+	}
+	wasOld := m.isOldRelease(to)
+	if wasOld && q.kind != getReport && q.kind != canJoin {
+		send(core.Format2)
+	} else if send(core.Format3); err != nil && errors.As(err, new(*transport.RemoteError)) {
+		m.oldRelease.Store(to, nil)
+		send(core.Format2)
+	} else if err == nil && wasOld {
+		m.oldRelease.Delete(to)
+	}
+	if err != nil || h.format == core.Format2 && q.kind == adoptView { // release 2 answers it with no bytes
+		return nil, size, err
+	}
+	other, err = decodeReply(data, h.format, reply)
+	if failure, ok := err.(*transport.RemoteError); ok { // decodeReply does not wrap it
+		failure.Node, failure.Service = to, m.config.Service
+	}
+	return other, size, err
+}
+
+// decodeReply decodes a reply. If its sender has introduced itself, it returns that instead.
+func decodeReply(data []byte, format uint8, reply message) (other *core.Introduction, err error) {
+	c := &codec.Codec{Decoding: true, Data: data, Version: format}
+	var kind replyKind
+	switch kind.code(c); kind {
+	case replyOtherView:
+		other = &core.Introduction{}
+		return other, finish(c, other.Code)
+	case replySkew:
+		skew := &SkewError{}
+		return nil, cmp.Or(finish(c, skew.code), error(skew))
+	case replyTooOld:
+		return nil, errTooOld
+	case replyTooManySiblings:
+		return nil, ErrTooManySiblings
+	case replyDamaged:
+		return nil, errDamaged
+	case replyFailed:
+		failure := &transport.RemoteError{}
+		return nil, cmp.Or(finish(c, (*refusal)(&failure.Message).code), error(failure))
+	}
+	return nil, finish(c, reply)
+}
+
+// encodeReply encodes what a handler has returned.
+func encodeReply(format uint8, kind replyKind, reply message, err error) ([]byte, error) {
+	skew, isSkew := err.(*SkewError) // handlers do not wrap it
+	switch {
+	case err == nil:
+	case isSkew:
+		kind, reply = replySkew, skew.code
+	case errors.Is(err, errTooOld):
+		kind, reply = replyTooOld, nothing
+	case errors.Is(err, ErrTooManySiblings):
+		kind, reply = replyTooManySiblings, nothing
+	case format == core.Format2:
+		return nil, err
+	case errors.Is(err, errDamaged):
+		kind, reply = replyDamaged, nothing
+	default:
+		text := refusal(truncate(err.Error(), maxPage))
+		kind, reply = replyFailed, text.code
+	}
+	c := &codec.Codec{Data: make([]byte, 0, 128), Version: format}
+	kind.code(c)
+	reply(c)
+	return c.Data, nil
+}
+
+func truncate(text string, limit int) string {
+	return strings.ToValidUTF8(text[:min(len(text), limit)], "")
+}
