@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	js "github.com/nats-io/nats.go/jetstream"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/pubsub"
@@ -25,7 +25,7 @@ import (
 // setUp returns a broker, and a plain client with which the test acts as an operator.
 func setUp(t *testing.T, config jetstream.Config) (*jetstream.Broker, js.JetStream) {
 	t.Parallel()
-	broker, conn := connect(t, config, startServer(t, &server.Options{}))
+	broker, conn := connect(t, config, startServer(t, &testServer{}))
 	return broker, must(js.New(conn, js.WithDefaultTimeout(timeout)))
 }
 
@@ -63,6 +63,49 @@ func consume(t *testing.T, broker pubsub.Broker, group pubsub.Group, handle pubs
 	return result
 }
 
+// consumeAll runs a consumer whose handler succeeds.
+func consumeAll(t *testing.T, broker pubsub.Broker, group pubsub.Group) <-chan pubsub.Message {
+	messages := make(chan pubsub.Message, 10_000)
+	consume(t, broker, group, func(_ context.Context, m pubsub.Message) error {
+		messages <- m
+		return nil
+	})
+	return messages
+}
+
+// startConsumer runs a consumer of the group billing until stop is called.
+func startConsumer(t *testing.T, broker pubsub.Broker, group pubsub.Group, handle pubsub.Handler) (stop func()) {
+	group.Name = "billing"
+	ctx, cancel := context.WithCancel(t.Context())
+	result := make(chan error, 1)
+	go func() { result <- broker.Consume(ctx, "orders", group, handle) }()
+	stop = sync.OnceFunc(func() {
+		cancel()
+		require.ErrorIs(t, receive(t, result), context.Canceled)
+	})
+	t.Cleanup(stop)
+	return stop
+}
+
+func editStream(t *testing.T, operator js.JetStream, name string, edit func(*js.StreamConfig)) {
+	config := must(operator.Stream(t.Context(), name)).CachedInfo().Config
+	edit(&config)
+	must(operator.UpdateStream(t.Context(), config))
+}
+
+// appendMany appends n messages with different keys.
+func appendMany(t *testing.T, broker pubsub.BatchAppender, n int, value []byte, headers ...pubsub.Header) {
+	records := make([]pubsub.Record, n)
+	for i := range records {
+		records[i] = pubsub.Record{Key: fmt.Sprint(i), Value: value, Headers: headers}
+	}
+	must(broker.AppendBatch(t.Context(), "orders", records))
+}
+
+func reject(context.Context, pubsub.Message) error {
+	return retry.Permanent(errors.New("card declined"))
+}
+
 // rejectAll turns all messages into dead letters, and returns the first.
 func rejectAll(t *testing.T, broker pubsub.Broker, reason string) (pubsub.DeadLetter, <-chan error) {
 	result := consume(t, broker, pubsub.Group{Lease: time.Hour}, func(context.Context, pubsub.Message) error {
@@ -72,17 +115,27 @@ func rejectAll(t *testing.T, broker pubsub.Broker, reason string) (pubsub.DeadLe
 	return must(first(broker.DeadLetters(t.Context(), "orders", "billing"))), result
 }
 
-func waitUntilSettled(t *testing.T, broker pubsub.Broker) {
+func waitForStatus(t *testing.T, broker pubsub.Broker, ok func(pubsub.Status) bool) (status pubsub.Status) {
 	t.Helper()
-	require.Eventually(t, func() bool {
-		status, err := broker.Status(t.Context(), "orders", "billing")
-		return err == nil && status.Unsettled() == 0
+	require.EventuallyWithT(t, func(c *assert.CollectT) {
+		var err error
+		status, err = broker.Status(t.Context(), "orders", "billing")
+		assert.True(c, err == nil && ok(status), "%+v, %v", status, err)
 	}, timeout, 20*time.Millisecond)
+	return status
+}
+
+func waitUntilSettled(t *testing.T, broker pubsub.Broker) pubsub.Status {
+	t.Helper()
+	return waitForStatus(t, broker, func(s pubsub.Status) bool { return s.Unsettled() == 0 })
 }
 
 func TestInvalidConfig(t *testing.T) {
-	_, err := jetstream.Connect(nil, jetstream.Config{Prefix: "a b", Partitions: 257, Replicas: 6, MaxBytes: -1, MaxAge: 1, Timeout: -1, PollInterval: 1})
-	for field := range strings.FieldsSeq("Prefix Partitions Replicas MaxBytes MaxAge Timeout PollInterval") {
+	_, err := jetstream.Connect(nil, jetstream.Config{
+		Prefix: "a b", Partitions: 257, Replicas: 6, MaxBytes: -1, MaxAge: 1, Timeout: -1, PollInterval: 1,
+		DuplicateWindow: 1, GroupMaxBytes: 1, Domain: "a.b", APIPrefix: "a.>",
+	})
+	for field := range strings.FieldsSeq("Prefix Partitions Replicas MaxBytes MaxAge Timeout PollInterval DuplicateWindow GroupMaxBytes Domain APIPrefix") {
 		require.ErrorContains(t, err, "Config."+field)
 	}
 	_, err = jetstream.Connect(nil, jetstream.Config{})
@@ -92,7 +145,7 @@ func TestInvalidConfig(t *testing.T) {
 // The partition of a key is part of the format. A broker with another Config must keep it.
 func TestStoredFormat(t *testing.T) {
 	broker, operator := setUp(t, jetstream.Config{})
-	other := must(jetstream.Connect(operator.Conn(), jetstream.Config{Partitions: 1, Timeout: timeout}))
+	other := must(jetstream.Connect(operator.Conn(), jetstream.Config{Partitions: 1, Timeout: timeout, DisableGroupUpgrade: true}))
 	defer other.Close()
 	must(broker.Append(t.Context(), "orders", "ada l.", []byte("one"), pubsub.Header{Name: "trace", Value: "a=b"}))
 	must(other.Append(t.Context(), "orders", "ada l.", []byte("two")))
@@ -114,6 +167,8 @@ func TestUnknownStreamsAreNotUsed(t *testing.T) {
 		must(operator.CreateStream(t.Context(), js.StreamConfig{Name: "parley=v" + version, Metadata: map[string]string{"parley.format": version}}))
 		_, err := broker.Append(t.Context(), "v"+version, "", nil)
 		require.ErrorIs(t, err, want)
+		require.ErrorIs(t, broker.DeleteTopic(t.Context(), "v"+version), want)
+		must(operator.Stream(t.Context(), "parley=v"+version))
 	}
 }
 
@@ -126,7 +181,7 @@ func TestCorruptMessageBecomesDeadLetter(t *testing.T) {
 }
 
 func TestLargestMessageFitsIntoDeadLetter(t *testing.T) {
-	broker, _ := connect(t, jetstream.Config{Partitions: 1}, startServer(t, &server.Options{MaxPayload: 8 << 10}))
+	broker, _ := connect(t, jetstream.Config{Partitions: 1, DisableGroupUpgrade: true}, startServer(t, &testServer{settings: "max_payload: 8KB"}))
 	value := make([]byte, 8<<10)
 	for {
 		_, err := broker.Append(t.Context(), "orders", "", value)
@@ -164,7 +219,7 @@ func TestReplayWhileRetentionDeletes(t *testing.T) {
 }
 
 func TestFullServer(t *testing.T) {
-	broker, _ := connect(t, jetstream.Config{MaxBytes: 2 << 20}, startServer(t, &server.Options{JetStreamMaxStore: 1 << 20, JetStreamMaxMemory: 1 << 20}))
+	broker, _ := connect(t, jetstream.Config{MaxBytes: 2 << 20}, startServer(t, &testServer{jetStream: "max_file_store: 1MB"}))
 	_, err := broker.Append(t.Context(), "orders", "", nil)
 	require.ErrorIs(t, err, pubsub.ErrFull)
 }

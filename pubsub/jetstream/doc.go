@@ -8,9 +8,13 @@
 //	offset, err := broker.Append(ctx, "orders", customer, order)
 //	err = broker.Consume(ctx, "orders", pubsub.Group{Name: "billing"}, charge)
 //
+// Groups work as in the Log: each key stays in order, and a slow or failing key delays no other.
+// One of the consuming processes owns the group and hands out its messages. If that process
+// fails, another takes over within about two seconds, and running handlers keep their leases.
+//
 // # Settings of the servers
 //
-// The package is tested with nats-server 2.15 and these settings:
+// The package needs nats-server 2.10 or later. Use these settings:
 //
 //	jetstream { sync_interval: always }
 //	max_payload: 2MB
@@ -18,23 +22,24 @@
 // Without the first, a power failure can lose the acknowledged messages of the last two
 // minutes. Without the second, Append rejects values that are close to pubsub.MaxValue.
 //
+// With the default Config, a NATS user needs these permissions. If one is missing, the error
+// matches nats.ErrPermissionViolation and names the subject.
+//
+//	publish:   ["parley.>", "$JS.API.STREAM.>", "$JS.API.DIRECT.GET.*"]
+//	subscribe: ["parley.wake.>", "_INBOX.>"]
+//
 // # Differences from pubsub.Log
 //
-// A plain JetStream consumer loses the order of a key after a retry. So this package hashes
-// keys to Config.Partitions subjects, and a group handles one message of each at a time.
+//   - Config.MaxBytes and MaxAge also delete unsettled messages. Status.Dropped counts them.
+//   - A topic remembers a pubsub.ID for 2 min by default. See Config.DuplicateWindow.
+//   - Config.GroupMaxBytes limits the size of dead letters, not their number.
 //
-//   - A slow or failing message also delays the other keys of its partition. Group.Window
-//     has no effect.
-//   - Redelivered dead letters form one more partition. A handler can get one while another
-//     handler works on a later message of the same key.
-//   - Status counts messages that wait for a retry as Leased. Dropped and the fields that
-//     explain a lack of progress are zero.
-//   - Retention also deletes unsettled messages. Dead letters are limited only by the
-//     storage of the NATS account.
-//   - A delivery counts for Group.MaxDeliveries also if the end of Consume interrupts it.
-//   - The server waits for the longest Group.Lease that the group has ever used.
-//   - A consumer sends no result after its lease has ended. But the server accepts a result
-//     that the network has delayed beyond that time.
-//   - The server saves the progress of a group in the background. After a crash of the
-//     server, a key can get several of its settled messages again, in their order.
+// # Upgrading
+//
+// A group of release 2 keeps its progress. Consume upgrades the group when its last consumer of
+// that release has stopped, which needs the permission "$JS.API.CONSUMER.>". Until then, the group
+// handles one message of each partition at a time, counts every delivery, and ignores
+// pubsub.DeliverAt. Afterwards release 2 cannot use the group. See Config.DisableGroupUpgrade.
+//
+// docs/queues.md has more on accounts, leaf nodes and plain NATS clients.
 package jetstream

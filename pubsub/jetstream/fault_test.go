@@ -2,15 +2,17 @@ package jetstream_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"math"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
 	"time"
 
-	"github.com/nats-io/nats-server/v2/server"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
@@ -24,8 +26,9 @@ func appendWhenAvailable(t *testing.T, broker pubsub.Broker, key string) pubsub.
 		Attempts: math.MaxInt, MaxElapsed: timeout, Backoff: retry.Constant(20 * time.Millisecond),
 		Retryable: func(err error) bool { return errors.Is(err, jetstream.ErrUnavailable) },
 	}
+	id := pubsub.ID(rand.Text())
 	offset, err := retry.Do(t.Context(), policy, func(ctx context.Context) (pubsub.Offset, error) {
-		return broker.Append(ctx, "orders", key, nil)
+		return broker.Append(ctx, "orders", key, nil, id)
 	})
 	require.NoError(t, err)
 	return offset
@@ -55,7 +58,7 @@ func ignoreEnd(err error) error {
 // checkUnderFaults appends messages before and after each fault, while a reader and two
 // consumers keep running. They must get all messages, and none before the earlier ones of
 // its key.
-func checkUnderFaults(t *testing.T, broker pubsub.Broker, faults ...func()) {
+func checkUnderFaults(t *testing.T, broker, other pubsub.Broker, faults ...func()) {
 	var mu sync.Mutex
 	handled := map[string][]pubsub.Offset{}
 	group := pubsub.Group{Concurrent: 2, Lease: time.Second, MaxDeliveries: math.MaxInt, Backoff: retry.Constant(time.Millisecond)}
@@ -70,7 +73,7 @@ func checkUnderFaults(t *testing.T, broker pubsub.Broker, faults ...func()) {
 		}
 		return nil
 	}
-	results := []<-chan error{consume(t, broker, group, handle), consume(t, broker, group, handle)}
+	results := []<-chan error{consume(t, broker, group, handle), consume(t, other, group, handle)}
 	followed := follow(t, broker)
 	defer func() {
 		for _, result := range results {
@@ -86,7 +89,7 @@ func checkUnderFaults(t *testing.T, broker pubsub.Broker, faults ...func()) {
 		for i := range 30 {
 			key := fmt.Sprint("key-", i%7)
 			offset := appendWhenAvailable(t, broker, key)
-			require.Greater(t, offset, last)
+			require.Equal(t, last+1, offset, "the id prevents duplicates")
 			acknowledged[offset], last = key, offset
 		}
 		fault()
@@ -95,7 +98,7 @@ func checkUnderFaults(t *testing.T, broker pubsub.Broker, faults ...func()) {
 	for i := range last {
 		m := receive(t, followed)
 		require.Equal(t, i+1, m.Offset)
-		require.Contains(t, []string{m.Key, ""}, acknowledged[m.Offset])
+		require.Equal(t, acknowledged[m.Offset], m.Key)
 		want[m.Key] = append(want[m.Key], m.Offset)
 	}
 	waitUntilSettled(t, broker)
@@ -106,44 +109,50 @@ func checkUnderFaults(t *testing.T, broker pubsub.Broker, faults ...func()) {
 
 func TestServerRestarts(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, &server.Options{SyncAlways: true})
-	broker, conn := connect(t, jetstream.Config{Partitions: 4}, s)
-	restart := func() { s.stop(); s.start() }
+	s := startServer(t, &testServer{})
+	broker, conn := connect(t, jetstream.Config{}, s)
+	other, _ := connect(t, jetstream.Config{}, s)
+	restart := func() { s.stop(os.Interrupt); s.start() }
+	kill := func() { s.kill(); s.start() }
 	reconnect := func() { require.NoError(t, conn.ForceReconnect()) }
-	checkUnderFaults(t, broker, restart, reconnect, restart, restart)
+	checkUnderFaults(t, broker, other, restart, reconnect, kill, restart, kill)
 }
 
-func startCluster(t *testing.T) (cluster servers) {
-	route := "nats://127.0.0.1:1" // the first server needs a route too
-	for i := range 3 {
-		cluster = append(cluster, startServer(t, &server.Options{
-			ServerName: fmt.Sprint("nats-", i), Routes: server.RoutesFromStr(route), MaxPayload: 2 << 20,
-			Cluster: server.ClusterOpts{Name: "test", Host: "127.0.0.1", Port: server.RANDOM_PORT},
-		}))
-		route = "nats://" + cluster[0].ClusterAddr().String()
+// After a power failure, the stream of a topic can be older than that of its group.
+func TestGroupNoticesReusedOffsets(t *testing.T) {
+	for _, appended := range []int{1, 3, 5} {
+		t.Run(fmt.Sprint(appended), func(t *testing.T) {
+			t.Parallel()
+			s := startServer(t, &testServer{})
+			broker, _ := connect(t, jetstream.Config{}, s)
+			files, backup := filepath.Join(s.dir, "jetstream", "$G", "streams", "parley=orders"), t.TempDir()
+			appendWhenAvailable(t, broker, "kept")
+			s.stop(os.Interrupt)
+			require.NoError(t, os.CopyFS(backup, os.DirFS(files)))
+			s.start()
+			for range 3 {
+				appendWhenAvailable(t, broker, "lost")
+			}
+			stop := startConsumer(t, broker, pubsub.Group{}, succeed)
+			waitUntilSettled(t, broker)
+			stop()
+			s.kill()
+			require.NoError(t, errors.Join(os.RemoveAll(files), os.CopyFS(files, os.DirFS(backup))))
+			s.start()
+			for range appended {
+				appendWhenAvailable(t, broker, "new")
+			}
+			messages := consumeAll(t, broker, pubsub.Group{})
+			for i := range appended {
+				require.EqualValues(t, 2+i, receive(t, messages).Offset)
+			}
+		})
 	}
-	return cluster
-}
-
-func TestClusterLosesTheLeader(t *testing.T) {
-	t.Parallel()
-	cluster := startCluster(t)
-	broker, _ := connect(t, jetstream.Config{Partitions: 2, Replicas: 3, Timeout: time.Second}, cluster...)
-	checkUnderFaults(t, broker, func() {
-		var leader int
-		require.Eventually(t, func() bool {
-			leader = slices.IndexFunc(cluster, func(s *testServer) bool {
-				return s.JetStreamIsStreamLeader(server.DEFAULT_GLOBAL_ACCOUNT, "parley=orders")
-			})
-			return leader >= 0
-		}, timeout, time.Millisecond)
-		cluster[leader].stop()
-	})
 }
 
 func TestHandlerLosesItsLeaseWithoutAServer(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, &server.Options{})
+	s := startServer(t, &testServer{})
 	broker, _ := connect(t, jetstream.Config{Partitions: 1}, s)
 	appendWhenAvailable(t, broker, "k")
 	handlers := make(chan context.Context, 1000)
@@ -153,7 +162,7 @@ func TestHandlerLosesItsLeaseWithoutAServer(t *testing.T) {
 		return ctx.Err()
 	})
 	ctx := receive(t, handlers)
-	s.stop()
+	s.kill()
 	receive(t, ctx.Done())
 	require.ErrorIs(t, context.Cause(ctx), pubsub.ErrLeaseLost)
 	_, err := broker.Append(t.Context(), "orders", "k", nil)

@@ -3,8 +3,10 @@ package jetstream_test
 import (
 	"cmp"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +14,9 @@ import (
 	"github.com/nats-io/nats.go"
 	js "github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/jetstream"
 )
 
 // A storedStream is all that a server stores for a stream. The files streams.json list them.
@@ -94,4 +99,18 @@ func restoreStreams(t *testing.T, operator js.JetStream, release string) {
 			}
 		}
 	}
+}
+
+func TestNewStreamsAreLikeThoseOfRelease3(t *testing.T) {
+	broker, operator := setUp(t, jetstream.Config{Partitions: 4})
+	for i, key := range strings.Fields("ada ada ada bob bob bob ada eve eve") {
+		must(broker.Append(t.Context(), "orders", key, fmt.Append(nil, "order ", i+1), pubsub.Header{Name: "trace", Value: "a=b"}))
+	}
+	rejectAll(t, broker, "")
+	describe := func(streams ...storedStream) string {
+		streams[1].Messages = nil // they have times; TestBinaryFormats checks their layout
+		return regexp.MustCompile(`[A-Z2-7]{12,}`).ReplaceAllString(string(must(json.Marshal(streams))), "ID")
+	}
+	got := describe(dumpStream(t, operator, "parley=orders"), dumpStream(t, operator, "parley=orders=billing"))
+	require.JSONEq(t, describe(readStreams(t, "release3")...), got)
 }

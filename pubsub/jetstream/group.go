@@ -1,52 +1,66 @@
 package jetstream
 
+// This file creates, changes and deletes the stream of a group.
+
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
-	"time"
 
 	js "github.com/nats-io/nats.go/jetstream"
 
 	"github.com/parley-go/parley/pubsub"
 )
 
-// A group has the names of what JetStream stores for one group.
-type group struct {
-	broker            *Broker
-	topic, stream, id string
-	lastSequence      uint64      // of the stream, when the group was loaded
-	partitions        []partition // the last one has the redelivered dead letters
+// The size of a group's stream in an account that requires one.
+const minGroupBytes, maxGroupBytes = 4 << 20, 64 << 20
+
+// A storedGroup describes the stream of a group at the time when it was loaded.
+type storedGroup struct {
+	broker                  *Broker
+	topic, name, stream, id string
+	start                   uint64
+	info                    js.StreamInfo
 }
 
-// A partition is a JetStream consumer that delivers one message at a time.
-type partition struct {
-	stream, consumer, subject string
-	start                     uint64
-}
-
-// path is the name of the consumer in the endpoints of the API.
-func (p partition) path() string { return p.stream + "." + p.consumer }
-
-func (b *Broker) newGroup(topic, name string, info js.StreamInfo) (*group, error) {
-	g := &group{broker: b, topic: topic, stream: info.Config.Name, id: info.Config.Metadata[metaID], lastSequence: info.State.LastSeq}
+func (b *Broker) newGroup(topic, name string, info js.StreamInfo) (*storedGroup, error) {
+	id := info.Config.Metadata[metaID]
 	start, err := strconv.ParseUint(info.Config.Metadata[metaStart], 10, 64)
-	if err != nil {
-		return nil, fmt.Errorf("%w: metadata of stream %s: %w", pubsub.ErrCorrupt, g.stream, err)
+	if err != nil || start == 0 || isInvalidToken(id) {
+		return nil, fmt.Errorf("%w: stream %s has an invalid %s or %s", pubsub.ErrCorrupt, info.Config.Name, metaStart, metaID)
 	}
-	prefix := escape(name) + "=" + g.id + "="
-	for i := range partitionsOf(info.Config) {
-		number := strconv.Itoa(i)
-		g.partitions = append(g.partitions, partition{b.topicStream(topic), prefix + number, b.subject("topic", topic, number), start})
-	}
-	g.partitions = append(g.partitions, partition{g.stream, prefix + redelivered, g.subject(redelivered, "*"), 1})
-	return g, nil
+	return &storedGroup{broker: b, topic: topic, name: name, stream: info.Config.Name, id: id, start: start, info: info}, nil
 }
 
-func (b *Broker) loadGroup(ctx context.Context, topic, name string) (*group, error) {
+func (g *storedGroup) isPartitioned() bool {
+	return g.info.Config.Metadata[metaFormat] == partitionedFormat
+}
+
+func (g *storedGroup) wasUpgraded() bool { return g.info.Config.Metadata[metaUpgraded] != "" }
+
+// subject returns a subject of the group's stream.
+func (g *storedGroup) subject(tokens ...string) string {
+	return g.broker.subject(append([]string{"group", g.id}, tokens...)...)
+}
+
+// subjects returns all subjects of format 2.
+func (g *storedGroup) subjects() []string {
+	return []string{g.subject("journal"), g.subject("letter", "*")}
+}
+
+// wakeSubject returns a subject for messages between consumers. No stream stores them.
+func (g *storedGroup) wakeSubject(tokens ...string) string {
+	return g.broker.subject(append([]string{"wake", "group", g.id}, tokens...)...)
+}
+
+func (g *storedGroup) reader(filter string) streamReader {
+	return streamReader{broker: g.broker, name: g.stream, filter: filter, direct: g.info.Config.AllowDirect}
+}
+
+func (b *Broker) loadGroup(ctx context.Context, topic, name string) (*storedGroup, error) {
 	if err := errors.Join(pubsub.CheckName("topic", topic), pubsub.CheckName("group", name)); err != nil {
 		return nil, err
 	}
@@ -57,100 +71,101 @@ func (b *Broker) loadGroup(ctx context.Context, topic, name string) (*group, err
 	return b.newGroup(topic, name, info)
 }
 
-// openGroup creates the parts of a group that do not exist yet.
-func (b *Broker) openGroup(ctx context.Context, topic string, config pubsub.Group) (*group, error) {
+// reload returns ErrNotFound if the group was deleted, even if a new one has its name.
+func (g *storedGroup) reload(ctx context.Context) (*storedGroup, error) {
+	info, err := g.broker.sameStreamInfo(ctx, g.stream, metaID, g.id)
+	if err != nil {
+		return nil, err
+	}
+	return g.broker.newGroup(g.topic, g.name, info)
+}
+
+// topicInfo returns ErrNotFound if the topic of the group was deleted.
+func (g *storedGroup) topicInfo(ctx context.Context) (js.StreamInfo, error) {
+	info, err := g.broker.sameStreamInfo(ctx, g.broker.topicStream(g.topic), metaTopicID, g.info.Config.Metadata[metaTopicID])
+	if errors.Is(err, pubsub.ErrNotFound) {
+		err = deletedTopicError(g.topic, g.name)
+	}
+	return info, err
+}
+
+func deletedTopicError(topic, group string) error {
+	return fmt.Errorf("%w: group %q belongs to a deleted stream of topic %q: call DeleteGroup", pubsub.ErrNotFound, group, topic)
+}
+
+// openGroup creates a group and its topic unless they exist.
+func (b *Broker) openGroup(ctx context.Context, topic string, group pubsub.Group) (*storedGroup, error) {
 	topicInfo, err := b.openTopic(ctx, topic)
 	if err != nil {
 		return nil, err
 	}
-	start, err := b.resolve(ctx, topicInfo, config.Start)
+	start, err := b.resolveWithin(ctx, topicInfo, group.Start)
 	if err != nil {
 		return nil, err
 	}
-	id := rand.Text()[:12]
-	info, err := b.openStream(ctx, js.StreamConfig{
-		Name: b.groupStream(topic, config.Name), Subjects: []string{b.subject("group", id, ">")}, Replicas: topicInfo.Config.Replicas,
-		RePublish: &js.RePublish{Source: b.subject("group", id, redelivered, ">"), Destination: b.subject("wake", "group", id, ">"), HeadersOnly: true},
+	g := &storedGroup{broker: b, id: rand.Text()[:12]}
+	config := js.StreamConfig{
+		Name: b.groupStream(topic, group.Name), Subjects: g.subjects(), AllowDirect: true,
+		Replicas: topicInfo.Config.Replicas, Placement: topicInfo.Config.Placement, MaxBytes: b.config.GroupMaxBytes, Discard: js.DiscardNew,
 		Metadata: map[string]string{
-			metaFormat: formatVersion, metaPartitions: topicInfo.Config.Metadata[metaPartitions],
-			metaTopicID: topicInfo.Config.Metadata[metaTopicID],
-			metaID:      id, metaStart: fmt.Sprint(min(start, topicInfo.State.LastSeq+1)),
+			metaFormat: groupFormat, metaPartitions: topicInfo.Config.Metadata[metaPartitions],
+			metaTopicID: topicInfo.Config.Metadata[metaTopicID], metaID: g.id, metaStart: fmt.Sprint(start),
 		},
-	})
+	}
+	if b.config.DisableGroupUpgrade {
+		config.Metadata[metaFormat], config.Subjects = partitionedFormat, []string{g.subject(">")}
+		config.RePublish = &js.RePublish{Source: g.subject(redelivered, ">"), Destination: g.wakeSubject(">"), HeadersOnly: true}
+	}
+	info, err := b.openStream(ctx, config)
+	if errors.Is(err, errMaxBytesRequired) {
+		config.MaxBytes = min(max(topicInfo.Config.MaxBytes, minGroupBytes), maxGroupBytes)
+		if info, err = b.openStream(ctx, config); errors.Is(err, pubsub.ErrFull) {
+			err = fmt.Errorf("reserving %d bytes for the group, see Config.GroupMaxBytes: %w", config.MaxBytes, err)
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
 	if info.Config.Metadata[metaTopicID] != topicInfo.Config.Metadata[metaTopicID] {
-		return nil, fmt.Errorf("%w: group %q belongs to a deleted stream of topic %q: call DeleteGroup", pubsub.ErrNotFound, config.Name, topic)
+		return nil, deletedTopicError(topic, group.Name)
 	}
-	g, err := b.newGroup(topic, config.Name, info)
-	if err != nil {
-		return nil, err
-	}
-	for _, p := range g.partitions {
-		if err := b.openPartition(ctx, p, config.Lease); err != nil {
-			return nil, err
-		}
-	}
-	return g, nil
+	return b.newGroup(topic, group.Name, info)
 }
 
-// openPartition creates the consumer, or extends its lease. It never shortens the lease,
-// because running calls of Consume rely on it.
-func (b *Broker) openPartition(ctx context.Context, p partition, lease time.Duration) error {
-	request := fields{"stream_name": p.stream, "action": "create", "config": js.ConsumerConfig{
-		Durable: p.consumer, FilterSubject: p.subject, DeliverPolicy: js.DeliverByStartSequencePolicy, OptStartSeq: p.start,
-		AckPolicy: js.AckExplicitPolicy, AckWait: lease, MaxAckPending: 1,
-	}}
-	var info js.ConsumerInfo
-	err := b.getOrCreate(ctx,
-		func() error { return b.query(ctx, "CONSUMER.INFO."+p.path(), nil, &info) },
-		func() error { return b.call(ctx, "CONSUMER.CREATE."+p.path(), request, &info) })
-	if err != nil || info.Config.AckWait >= lease {
+// resolveWithin is like resolve, but an offset outside of the topic means its nearest end.
+func (b *Broker) resolveWithin(ctx context.Context, topic js.StreamInfo, position pubsub.Position) (uint64, error) {
+	offset, err := b.resolve(ctx, topic, position)
+	return min(max(offset, topic.State.FirstSeq), topic.State.LastSeq+1), err
+}
+
+// update changes some settings of the stream. It keeps the others, also those that nats.go does not know.
+func (g *storedGroup) update(ctx context.Context, changes fields) error {
+	var info struct{ Config map[string]json.RawMessage }
+	if err := g.broker.query(ctx, "STREAM.INFO."+g.stream, nil, &info); err != nil {
 		return err
 	}
-	request["action"] = "update"
-	return b.call(ctx, "CONSUMER.CREATE."+p.path(), request, nil)
-}
-
-func (b *Broker) partitionInfo(ctx context.Context, p partition) (info js.ConsumerInfo, err error) {
-	err = b.query(ctx, "CONSUMER.INFO."+p.path(), nil, &info)
-	return info, err
-}
-
-// Status says how far a group is behind. It reads the oldest unsettled message of each
-// partition, so its numbers are not from one instant.
-func (b *Broker) Status(ctx context.Context, topic, group string) (status pubsub.Status, err error) {
-	defer addCause(ctx, &err)
-	g, err := b.loadGroup(ctx, topic, group)
-	if err != nil {
-		return pubsub.Status{}, err
+	var metadata map[string]string
+	if json.Unmarshal(info.Config["metadata"], &metadata) != nil || metadata[metaID] != g.id {
+		return errConflict
 	}
-	for _, p := range g.partitions {
-		if err := g.addStatus(ctx, p, &status); err != nil {
-			return pubsub.Status{}, err
+	for name, value := range info.Config {
+		if _, changed := changes[name]; !changed {
+			changes[name] = value
 		}
 	}
-	status.DeadLetters, err = g.countDeadLetters(ctx)
-	return status, err
+	return g.broker.call(ctx, "STREAM.UPDATE."+g.stream, changes, nil)
 }
 
-func (g *group) addStatus(ctx context.Context, p partition, status *pubsub.Status) error {
-	info, err := g.broker.partitionInfo(ctx, p)
-	if err != nil {
-		return err
+// purgeBefore deletes the records before a sequence whose subjects match. It is the only function
+// that deletes messages. The filter has the id of the group, so a late request cannot harm a
+// new group with the same name.
+func (g *storedGroup) purgeBefore(ctx context.Context, filter string, sequence uint64) (purged uint64, err error) {
+	if sequence <= 1 || filter == "" { // to the server, these mean no limit
+		return 0, nil
 	}
-	r, err := g.broker.getRecord(ctx, p.stream, fields{"seq": max(p.start, info.AckFloor.Stream+1), "next_by_subj": p.subject})
-	if err != nil {
-		return ignore(pubsub.ErrNotFound, err)
-	}
-	// The server counts new messages in the background, so the count may lack r.
-	status.Leased += info.NumAckPending
-	status.Waiting += max(int(info.NumPending), 1-info.NumAckPending)
-	if d, _ := r.decode(g.topic); d.Offset <= cmp.Or(status.Oldest, d.Offset) { // a corrupt message counts too
-		status.Oldest, status.OldestTime = d.Offset, d.Time
-	}
-	return nil
+	var response struct{ Purged uint64 }
+	err = g.broker.call(ctx, "STREAM.PURGE."+g.stream, fields{"filter": filter, "seq": sequence}, &response)
+	return response.Purged, err
 }
 
 // DeleteGroup deletes the progress and the dead letters of a group. After ErrUnavailable a
@@ -161,21 +176,25 @@ func (b *Broker) DeleteGroup(ctx context.Context, topic, group string) (err erro
 	if err != nil {
 		return err
 	}
-	for _, p := range g.partitions {
-		if err := b.call(ctx, "CONSUMER.DELETE."+p.path(), nil, nil); ignore(pubsub.ErrNotFound, err) != nil {
+	return g.delete(ctx)
+}
+
+func (g *storedGroup) delete(ctx context.Context) error {
+	if g.isPartitioned() || g.wasUpgraded() && g.info.State.Consumers > 0 {
+		if err := g.deletePartitions(ctx); err != nil {
 			return err
 		}
 	}
 	defer g.announce(eventDeleted)
-	return b.call(ctx, "STREAM.DELETE."+g.stream, nil, nil)
+	return g.broker.call(ctx, "STREAM.DELETE."+g.stream, nil, nil)
 }
 
 // The events that the consumers of a group are told about.
 const (
 	eventDeleted = "deleted" // the group was deleted
-	eventLeft    = "left"    // a consumer has stopped
+	eventLeft    = "left"    // a consumer of format 1 has stopped
 )
 
-func (g *group) announce(event string) {
-	_ = g.broker.conn.Publish(g.broker.subject("wake", "group", g.id, event), nil) // consumers also poll
+func (g *storedGroup) announce(event string) {
+	_ = g.broker.conn.Publish(g.wakeSubject(event), nil) // consumers also poll
 }

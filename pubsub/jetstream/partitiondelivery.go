@@ -25,7 +25,7 @@ const maxRetryDelay = 100 * 365 * 24 * time.Hour
 
 // A delivery is a leased message. It holds a slot of its consumer until its handler returns.
 type delivery struct {
-	*consumer
+	*partitionConsumer
 	record     record
 	number     int
 	ackSubject string
@@ -40,7 +40,7 @@ func (d *delivery) expiry() time.Time { return d.leased.Add(d.config.Lease * 9 /
 // run handles the message, and returns when the result is stored or the lease is lost. It
 // returns how long the partition is expected to have no message.
 func (d *delivery) run(ctx context.Context) (idle time.Duration) {
-	handlerCtx, cancel := context.WithCancelCause(ctx)
+	handlerCtx, cancel := context.WithCancelCause(d.handlerCtx)
 	defer cancel(nil)
 	if time.Now().After(d.expiry()) { // the message arrived too late
 		cancel(pubsub.ErrLeaseLost)
@@ -157,7 +157,11 @@ func (d *delivery) settle(ctx context.Context, failure error) error {
 		if d.wasDead {
 			previous = d.record.sequence
 		}
-		if err := d.storeRecord(ctx, dead, letter, previous); ignore(errUnexpected, err) != nil {
+		err := d.storeRecord(ctx, dead, letter, previous)
+		if errors.Is(err, errUnexpected) {
+			err = d.checkReplaced(ctx, letter.Offset, previous)
+		}
+		if err != nil {
 			return err
 		}
 	}

@@ -1,0 +1,275 @@
+package jetstream
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"maps"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/nats-io/nats.go"
+	js "github.com/nats-io/nats.go/jetstream"
+
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/internal/reserved"
+	"github.com/parley-go/parley/pubsub/jetstream/internal/header"
+)
+
+const (
+	maxCachedTopics = 10_000
+
+	// deadLetterRoom is the part of max_payload that Append leaves for the fields of a dead
+	// letter of format 1. Encoding can triple the length of the reason.
+	deadLetterRoom = 4 * pubsub.MaxReason
+
+	maxHeaderBytes = 1<<16 - 1 // a limit of JetStream
+)
+
+func (b *Broker) openTopic(ctx context.Context, topic string) (js.StreamInfo, error) {
+	subjects := b.subject("topic", topic, ">")
+	return b.openStream(ctx, js.StreamConfig{
+		Name: b.topicStream(topic), Subjects: []string{subjects}, AllowDirect: true,
+		Replicas: b.config.Replicas, MaxBytes: b.config.MaxBytes, MaxAge: b.config.MaxAge, Duplicates: b.config.DuplicateWindow,
+		RePublish: &js.RePublish{Source: subjects, Destination: b.subject("wake", "topic", topic, ">"), HeadersOnly: true},
+		Metadata:  map[string]string{metaFormat: topicFormat, metaPartitions: strconv.Itoa(b.config.Partitions), metaTopicID: rand.Text()},
+	})
+}
+
+// An appendTarget has the settings of a topic. An operator can change them or replace the topic.
+// So they are loaded again after Config.PollInterval, before an unusually large message, after an
+// error, and when offsets go back.
+type appendTarget struct {
+	broker     *Broker
+	topic      string
+	config     js.StreamConfig
+	subjects   []string // by partition
+	maxPayload int64
+	usualSize  int
+	loaded     time.Time     // guarded by Broker.mu
+	offset     atomic.Uint64 // a recently acknowledged one
+}
+
+// target returns the settings for a message of a size. It creates the topic if necessary.
+func (b *Broker) target(ctx context.Context, topic string, size int) (*appendTarget, error) {
+	b.mu.Lock()
+	cached := b.topics[topic]
+	usable := cached != nil && size <= cached.usualSize
+	expired := usable && time.Since(cached.loaded) > b.config.PollInterval
+	if expired {
+		cached.loaded = time.Now() // other callers need not wait
+	}
+	b.mu.Unlock()
+	if usable && !expired {
+		return cached, nil
+	}
+	if usable { // a stream can take messages while the API is unavailable
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, b.config.Timeout/16)
+		defer cancel()
+	}
+	info, err := b.openTopic(ctx, topic)
+	if usable && (ctx.Err() != nil || errors.Is(err, ErrUnavailable)) {
+		return cached, nil
+	} else if err != nil {
+		b.forgetTopic(topic)
+		return nil, err
+	}
+	t := &appendTarget{
+		broker: b, topic: topic, config: info.Config, maxPayload: b.conn.MaxPayload(), usualSize: max(2*size, 1<<10), loaded: time.Now(),
+	}
+	for i := range partitionsOf(info.Config) {
+		t.subjects = append(t.subjects, b.subject("topic", topic, strconv.Itoa(i)))
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.topics) == maxCachedTopics {
+		clear(b.topics)
+	}
+	b.topics[topic] = t
+	return t, nil
+}
+
+func (b *Broker) forgetTopic(topic string) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	delete(b.topics, topic)
+}
+
+// Append adds a message to a topic, and returns its offset when the servers have stored it.
+// The encoded message must be 4 KiB smaller than max_payload of the servers, and smaller than
+// MaxBytes of the topic.
+func (b *Broker) Append(ctx context.Context, topic, key string, value []byte, headers ...pubsub.Header) (pubsub.Offset, error) {
+	offsets, err := b.AppendBatch(ctx, topic, []pubsub.Record{{Key: key, Value: value, Headers: headers}})
+	if err != nil {
+		return 0, err
+	}
+	return offsets[0], nil
+}
+
+// AppendBatch appends records in order, without a round trip for each. See [pubsub.BatchAppender].
+func (b *Broker) AppendBatch(ctx context.Context, topic string, records []pubsub.Record) (offsets []pubsub.Offset, err error) {
+	defer addCause(ctx, &err)
+	if len(records) == 0 {
+		return nil, cmp.Or(pubsub.CheckName("topic", topic), b.checkRunning(ctx))
+	}
+	largest := 0
+	for i, r := range records {
+		if err := pubsub.CheckMessage(topic, r.Key, r.Value, r.Headers...); err != nil {
+			return nil, recordError(records, i, err)
+		}
+		largest = max(largest, len(r.Value))
+	}
+	// A stream has no responders while it elects a leader. The messages are not stored then.
+	err = b.repeatWhile(ctx, nats.ErrNoResponders, func() error {
+		t, err := b.target(ctx, topic, largest)
+		if err != nil {
+			return err
+		}
+		if offsets, err = t.appendRest(ctx, records, offsets); err != nil && ctx.Err() == nil {
+			b.forgetTopic(topic)
+		}
+		return err
+	})
+	return offsets, err
+}
+
+func recordError(records []pubsub.Record, i int, err error) error {
+	if len(records) == 1 {
+		return err
+	}
+	return fmt.Errorf("record %d: %w", i, err)
+}
+
+// appendRest stores the records that have no offset yet, and adds their offsets.
+func (t *appendTarget) appendRest(ctx context.Context, records []pubsub.Record, offsets []pubsub.Offset) (_ []pubsub.Offset, err error) {
+	messages := make([]*nats.Msg, len(records))
+	for i := len(offsets); i < len(records); i++ {
+		if messages[i], err = t.encode(records[i]); err != nil {
+			return offsets, recordError(records, i, err)
+		}
+	}
+	for err == nil && len(offsets) < len(messages) {
+		offsets, err = t.publish(ctx, t.nextRound(messages[len(offsets):]), offsets)
+	}
+	return offsets, err
+}
+
+func (t *appendTarget) encode(r pubsub.Record) (*nats.Msg, error) {
+	hash := xxhash.Sum64String(r.Key)
+	if r.Key == "" {
+		hash = t.broker.keylessAppends.Add(1)
+	}
+	encoded := header.EncodeMessage(r.Key, r.Headers)
+	if size, limit := len(r.Value)+len(encoded), t.maxPayload-deadLetterRoom; int64(size) > limit {
+		return nil, fmt.Errorf("%w: message of %d bytes: max_payload of the server allows %d", pubsub.ErrInvalid, size, limit)
+	}
+	m := newMsg(t.subjects[hash%uint64(len(t.subjects))], encoded, r.Value)
+	for _, h := range r.Headers {
+		switch {
+		case h.Name == reserved.ID:
+			m.Header.Set(js.MsgIDHeader, header.EncodeID(h.Value))
+		case header.IsPlain(h):
+			m.Header.Set(h.Name, h.Value)
+		case !header.IsReserved(h.Name):
+			m.Header.Del(h.Name) // an earlier header with this name does not count
+		}
+	}
+	if len(m.Header) > 1 && (storedSize(m) > t.maxPayload-deadLetterRoom || m.Size()-len(m.Data) > maxHeaderBytes || t.checkSize(m) != nil) {
+		maps.DeleteFunc(m.Header, func(name string, _ []string) bool { return !header.IsReserved(name) })
+	}
+	return m, t.checkSize(m)
+}
+
+func (t *appendTarget) checkSize(m *nats.Msg) error {
+	// The server would acknowledge such a message, and then delete it with all others.
+	if limit := t.config.MaxBytes; limit > 0 && storedSize(m) > limit {
+		return fmt.Errorf("%w: message of %d bytes: MaxBytes of topic %q is %d", pubsub.ErrInvalid, storedSize(m), t.topic, limit)
+	}
+	if limit := int(t.config.MaxMsgSize); limit > 0 && m.Size()-len(m.Subject) > limit {
+		return fmt.Errorf("%w: message of %d bytes: max_msg_size of topic %q is %d", pubsub.ErrInvalid, m.Size()-len(m.Subject), t.topic, limit)
+	}
+	return nil
+}
+
+// nextRound returns the first messages, which share one round trip.
+func (t *appendTarget) nextRound(messages []*nats.Msg) []*nats.Msg {
+	if t.config.Discard == js.DiscardNew { // a small message could overtake a large one that is rejected
+		return messages[:1]
+	}
+	size := 0
+	for i, m := range messages {
+		if size += len(m.Data); size >= batchBytes || i+1 == batchMessages {
+			return messages[:i+1]
+		}
+	}
+	return messages
+}
+
+// publish sends messages at once, and adds their offsets up to the first failure.
+func (t *appendTarget) publish(ctx context.Context, messages []*nats.Msg, offsets []pubsub.Offset) ([]pubsub.Offset, error) {
+	b, previous := t.broker, t.offset.Load()
+	arrived, waitErr := b.inbox.roundTrip(ctx, b.config.Timeout, nil, messages...)
+	replies, unsent := make([]*nats.Msg, len(messages)), 0
+	for _, reply := range arrived {
+		if _, i := splitReplySubject(reply.Subject); i < len(replies) {
+			replies[i] = reply
+		}
+		if hasNoResponders(reply) {
+			unsent++
+		}
+	}
+	for i, m := range messages {
+		if replies[i] == nil {
+			return offsets, cmp.Or(waitErr, errNoReply)
+		}
+		if hasNoResponders(replies[i]) && unsent < len(messages)-i { // repeating would store later messages twice
+			return offsets, fmt.Errorf("%w: stream %s has changed its leader", ErrUnavailable, t.config.Name)
+		}
+		ack, err := decodeAck(t.config.Name, m, replies[i])
+		if ack.Duplicate || errors.Is(err, errConflict) {
+			ack.Sequence, err = t.findOriginal(ctx, m, ack)
+		} else if err == nil && ack.Sequence <= previous {
+			b.forgetTopic(t.topic)
+		}
+		if err != nil {
+			return offsets, b.explainStoreFailure(ctx, t.config.Name, m, err)
+		}
+		t.offset.Store(ack.Sequence)
+		offsets = append(offsets, pubsub.Offset(ack.Sequence))
+	}
+	return offsets, nil
+}
+
+// findOriginal returns the offset of the earlier message with the id of m. It checks that the
+// message was stored, because a server can remember the id of a message that it has rejected.
+func (t *appendTarget) findOriginal(ctx context.Context, m *nats.Msg, ack js.PubAck) (uint64, error) {
+	b := t.broker
+	err := b.repeatWhile(ctx, errConflict, func() (err error) {
+		if ack.Sequence == 0 { // a cluster has not stored the earlier message yet
+			err = b.request(ctx, m, &ack)
+		}
+		if err == nil && ack.Sequence == 0 {
+			return errConflict
+		}
+		return err
+	})
+	if errors.Is(err, nats.ErrNoResponders) { // the caller must not repeat the rest of its batch
+		return 0, errConflict
+	} else if err != nil {
+		return 0, err
+	}
+	stream := streamReader{broker: b, name: t.config.Name}
+	records, err := stream.read(ctx, ack.Sequence, 1)
+	switch id := m.Header.Get(js.MsgIDHeader); {
+	case errors.Is(err, pubsub.ErrDeleted) || err == nil && records[0].header.Get(js.MsgIDHeader) == id:
+		return ack.Sequence, nil
+	case err == nil || errors.Is(err, ErrUnavailable):
+		return 0, fmt.Errorf("%w: stream %s remembers the id %q for %v, but has not shown its message", ErrUnavailable, t.config.Name, id, t.config.Duplicates)
+	}
+	return 0, err
+}

@@ -1,0 +1,196 @@
+package jetstream
+
+// This file reads the messages of a stream by their sequences, without a JetStream consumer.
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/nats-io/nats.go"
+	js "github.com/nats-io/nats.go/jetstream"
+
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/jetstream/internal/header"
+)
+
+const (
+	batchMessages = 512     // of one request of a reader
+	batchBytes    = 1 << 20 // the last message of a batch may exceed it
+
+	// maxSingleGets limits the requests that replace a batch on nats-server 2.10. Their replies
+	// must fit into the server's buffer for the connection.
+	maxSingleGets = 32
+
+	// batchHeader marks the messages of a batch.
+	batchHeader = "Nats-Num-Pending"
+)
+
+// A record is a message as a stream stores it.
+type record struct {
+	sequence uint64
+	time     time.Time
+	subject  string
+	header   nats.Header
+	data     []byte
+}
+
+// getRecord asks the leader of a stream for one message.
+func (b *Broker) getRecord(ctx context.Context, stream string, request fields) (record, error) {
+	var response struct {
+		Message struct {
+			Seq        uint64
+			Time       time.Time
+			Subject    string
+			Hdrs, Data []byte
+		}
+	}
+	if err := b.query(ctx, "STREAM.MSG.GET."+stream, request, &response); err != nil {
+		return record{}, err
+	}
+	m := response.Message
+	header, _ := nats.DecodeHeadersMsg(m.Hdrs) // like nats.go, deliver a message without its invalid headers
+	return record{m.Seq, m.Time, m.Subject, header, m.Data}, nil
+}
+
+// A gapError says that the messages from sequence to before next are deleted.
+type gapError struct {
+	stream         string
+	sequence, next uint64
+}
+
+func (e *gapError) Unwrap() error { return pubsub.ErrDeleted }
+
+func (e *gapError) Error() string {
+	return fmt.Sprintf("%v: offset %d of stream %s", pubsub.ErrDeleted, e.sequence, e.stream)
+}
+
+// A streamReader reads one stream. It is not safe for concurrent use.
+type streamReader struct {
+	broker *Broker
+	name   string
+	filter string // the subjects that are worth reading ahead
+	direct bool   // the stream and the user's permissions allow DIRECT.GET
+}
+
+// read returns the record with a sequence that the stream has reached, and fewer than limit
+// later ones in order. A gap between those proves nothing. The error is a *gapError only if the
+// leader of the stream has shown that the record is deleted.
+func (s *streamReader) read(ctx context.Context, sequence uint64, limit int) ([]record, error) {
+	if records := s.readDirect(ctx, sequence, limit); len(records) > 0 && records[0].sequence == sequence {
+		return records, nil
+	}
+	r, err := s.broker.getRecord(ctx, s.name, fields{"seq": sequence, "next_by_subj": ">"})
+	switch {
+	case err == nil && r.sequence == sequence:
+		return []record{r}, nil
+	case err == nil && r.sequence > sequence:
+		return nil, &gapError{s.name, sequence, r.sequence}
+	case ignore(pubsub.ErrNotFound, err) != nil:
+		return nil, err
+	}
+	// A server that shuts down finds no messages, so "not found" is no proof.
+	var info js.StreamInfo
+	if err := s.broker.query(ctx, "STREAM.INFO."+s.name, fields{"deleted_details": true}, &info); ignore(pubsub.ErrNotFound, err) != nil {
+		return nil, err
+	}
+	if sequence < info.State.FirstSeq || slices.Contains(info.State.Deleted, sequence) {
+		return nil, &gapError{s.name, sequence, max(sequence+1, info.State.FirstSeq)}
+	}
+	return nil, fmt.Errorf("%w: stream %s does not find message %d", ErrUnavailable, s.name, sequence)
+}
+
+// readDirect returns up to limit records from a sequence on, in order. Any replica may answer,
+// so any of them may be missing.
+func (s *streamReader) readDirect(ctx context.Context, sequence uint64, limit int) []record {
+	endsBatch := func(m *nats.Msg) bool { return m.Header[js.SequenceHeader] == nil || m.Header[batchHeader] == nil }
+	records := s.getDirect(ctx, endsBatch, s.directRequest(`{"seq":%d,"next_by_subj":%q,"batch":%d,"max_bytes":%d}`, sequence, s.filter, limit, batchBytes))
+	if len(records) != 1 || records[0].header[batchHeader] != nil {
+		return records
+	}
+	var requests []*nats.Msg // the server knows no batches
+	for i := range min(limit-1, maxSingleGets, batchBytes/(len(records[0].data)+1)) {
+		requests = append(requests, s.directRequest(`{"seq":%d}`, records[0].sequence+1+uint64(i)))
+	}
+	records = append(records, s.getDirect(ctx, nil, requests...)...)
+	slices.SortFunc(records, func(a, b record) int { return cmp.Compare(a.sequence, b.sequence) })
+	return records
+}
+
+func (s *streamReader) directRequest(format string, args ...any) *nats.Msg {
+	return &nats.Msg{Subject: s.broker.config.APIPrefix + ".DIRECT.GET." + s.name, Data: fmt.Appendf(nil, format, args...)}
+}
+
+func (s *streamReader) getDirect(ctx context.Context, isLast func(*nats.Msg) bool, requests ...*nats.Msg) []record {
+	if !s.direct || len(requests) == 0 {
+		return nil
+	}
+	replies, err := s.broker.inbox.roundTrip(ctx, s.broker.config.Timeout/8, isLast, requests...)
+	s.direct = !errors.Is(err, nats.ErrPermissionViolation)
+	records := make([]record, 0, len(replies))
+	for _, m := range replies {
+		sequence, sequenceErr := strconv.ParseUint(serverHeader(m, js.SequenceHeader), 10, 64)
+		stored, timeErr := time.Parse(time.RFC3339Nano, serverHeader(m, js.TimeStampHeaer))
+		if sequenceErr == nil && timeErr == nil {
+			records = append(records, record{sequence, stored, serverHeader(m, js.SubjectHeader), m.Header, m.Data})
+		}
+	}
+	return records
+}
+
+// serverHeader returns a header that the server has added after those of the producer.
+func serverHeader(m *nats.Msg, name string) string {
+	if values := m.Header[name]; len(values) > 0 {
+		return values[len(values)-1]
+	}
+	return ""
+}
+
+// A recordCache reads ahead, and keeps the latest records in two generations.
+type recordCache struct {
+	streamReader
+	current, previous map[uint64]record
+	bytes             int // that were added to current
+	readAhead, hits   int // of the latest batch
+}
+
+const generationBytes = 8 << 20
+
+// get returns a record. The caller must not change it. end limits reading ahead.
+func (c *recordCache) get(ctx context.Context, sequence, end uint64) (record, error) {
+	r, ok := c.current[sequence]
+	if !ok {
+		r, ok = c.previous[sequence]
+	}
+	if ok {
+		c.hits++
+		return r, nil
+	}
+	// Batches grow while their records are used, and stay small for scattered retries.
+	c.readAhead, c.hits = min(4*(c.hits+1), batchMessages), 0
+	records, err := c.read(ctx, sequence, int(min(max(end, sequence+1)-sequence, uint64(c.readAhead))))
+	if err != nil {
+		return r, err
+	}
+	if c.current == nil || c.bytes > generationBytes {
+		c.evict()
+	}
+	for _, r := range records {
+		const overhead = 1 << 10 // mostly the map of headers
+		c.current[r.sequence] = r
+		c.bytes += overhead + len(r.data) + 2*len(r.header.Get(header.Name))
+	}
+	return records[0], nil
+}
+
+// evict drops the older generation.
+func (c *recordCache) evict() { c.current, c.previous, c.bytes = map[uint64]record{}, c.current, 0 }
+
+// has reports whether get needs no request.
+func (c *recordCache) has(sequence uint64) bool {
+	return c.current[sequence].sequence != 0 || c.previous[sequence].sequence != 0
+}
