@@ -124,6 +124,7 @@ require (
 	github.com/nats-io/nuid v1.0.1 // indirect
 	github.com/oklog/ulid v1.3.1 // indirect
 	github.com/openzipkin/zipkin-go v0.4.3 // indirect
+	github.com/parley-go/parley/pubsub/jetstream v0.0.0
 	github.com/pelletier/go-toml/v2 v2.4.3 // indirect
 	github.com/pierrec/lz4/v4 v4.1.21 // indirect
 	github.com/pkg/errors v0.9.1 // indirect
@@ -197,3 +198,5 @@ require (
 replace github.com/parley-go/parley => ../
 
 replace github.com/hashicorp/go-metrics => github.com/hashicorp/go-metrics v0.5.4
+
+replace github.com/parley-go/parley/pubsub/jetstream => ../pubsub/jetstream
