@@ -40,7 +40,10 @@ func (e *aliasEntry) loadAmongStreams(mostStreams int64) float64 {
 func (s *snapshot) lessLoadedOfTwo(random uint64) *backend {
 	i, j := s.aliases.drawTwo(random)
 	first, second := s.aliases[i].load(), s.aliases[j].load()
-	if second+s.aliases[j].backend.extraLoad() < first+s.aliases[i].backend.extraLoad() {
+	if x, y := s.aliases[i].backend, s.aliases[j].backend; x.throttling.active() || y.throttling.active() {
+		first, second = first+x.extraLoad(), second+y.extraLoad()
+	}
+	if second < first {
 		i = j
 	}
 	return s.aliases[i].backend

@@ -156,7 +156,7 @@ func (p *Pick) end(ctx context.Context, err error) {
 		}
 		be.recordLatency(version, end, latency, o)
 	}
-	if b.policy == leastConnections || b.policy == powerOfTwo {
+	if o == throttled || be.throttling.active() {
 		be.throttling.record(b, o)
 	}
 	if o == failure {

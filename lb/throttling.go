@@ -16,11 +16,14 @@ const (
 	avoidedLoad       = 1e9 // more than any real load
 )
 
+// active reports whether the backend has answered 429 since its last success.
+func (t *throttling) active() bool { return t.avoidUntil.Load() != 0 }
+
 func (t *throttling) record(b *Balancer, o outcome) {
 	if o == throttled {
 		doublings := min(t.consecutive.Add(1)-1, maxAvoidDoublings)
 		t.avoidUntil.Store(b.now() + int64(firstAvoidance)<<doublings)
-	} else if o == success && t.avoidUntil.Load() != 0 {
+	} else if o == success {
 		t.consecutive.Store(0)
 		t.avoidUntil.Store(0)
 	}
