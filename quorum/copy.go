@@ -14,6 +14,9 @@ import (
 // maxRanges limits the ranges of one step, and so the keys that wait to be fetched.
 const maxRanges = 1024
 
+// shortLink is the longest round trip within a data center.
+const shortLink = 5 * time.Millisecond
+
 // A copier copies what one peer has and this node lacks, in one round of repair.
 type copier struct {
 	*repairer
@@ -39,11 +42,15 @@ func (c *copier) copyDifferences(ctx context.Context, roundTrip time.Duration) e
 		return err
 	}
 	defer c.slots.Release(1)
-	tolerance := roundTrip / 10 // reads and writes share the link
+	// Reads and writes share the link. On a short one, a node that counts for them asks for one
+	// page at a time. On a long one, it lets them take about twice as long.
+	c.comparing = pager{window: 1, perPage: maxBatch, roundTrip: roundTrip, tolerance: min(max(roundTrip-shortLink, 0)/2, c.timeout/8)}
 	if c.began.LacksKeys() {
-		tolerance = c.timeout / 8
+		c.comparing.tolerance = c.timeout / 8
 	}
-	c.comparing = pager{window: 1, perPage: maxBatch, roundTrip: roundTrip, tolerance: tolerance}
+	if c.comparing.tolerance > shortLink {
+		c.comparing.window = 4
+	}
 	c.fetching = c.comparing
 	for ranges := []remoteRange{{sum: c.report.Sum}}; len(ranges) > 0; {
 		n := min(len(ranges), maxRanges)
@@ -129,8 +136,8 @@ func (c *copier) fetch(ctx context.Context, wanted []hashtree.Entry, share float
 		left := share * float64(len(wanted)) / float64(before)
 		c.addProgress(share - left)
 		share = left
-		if !c.began.LacksKeys() { // leave half of the time to reads and writes
-			if err := sleep(ctx, time.Since(began)); err != nil {
+		if !c.began.LacksKeys() { // leave the link and the disk for half of the time to reads and writes
+			if err := sleep(ctx, time.Since(began)-c.fetching.roundTrip); err != nil {
 				return err
 			}
 		}

@@ -97,7 +97,7 @@ func (r *records) markDamaged(key string, cause error) {
 	entry := r.index.get(key)
 	r.damaged.set(key, damage{entry: entry, since: time.Now()})
 	if entry.Key == "" { // peers must see that there is a record
-		r.index.set(key, digestOf(key, Record{}), maxTime, false)
+		r.index.set(key, digestOf(key, Record{}), 0, false)
 	}
 	r.logger.Error("quorum: a record is damaged, and will be fetched from the other owners", "key", key, "err", cause)
 	r.onDamage()

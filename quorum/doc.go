@@ -40,6 +40,9 @@
 //   - An acknowledged write survives if fewer than W replicas lose their data at
 //     the same time. A replica has its data back when [Store.Ready] returns.
 //   - A write that fails may still take effect if the error matches [ErrUncertain].
+//   - A node deletes data only on the word of its own cluster. With a Storage from
+//     another one, it keeps everything and reports [ErrOtherCluster].
+//   - A damaged record is fetched from the other owners, and never read as absent.
 //
 // # What to know
 //
@@ -50,6 +53,10 @@
 //     this, a node keeps each of its keys in memory, with about 80 bytes more.
 //   - A deleted key takes space for an hour, and for as long as any member is down.
 //     Remove members that are gone for good.
+//   - If W or more replicas of a key have lost their data, or a node has run with an old
+//     disk, a disk that returns later keeps all values that the cluster may have lost.
+//     Some of these may be values that were deleted meanwhile.
+//   - Alert on Status.Err. See docs/quorum-operations.md for backups and changes.
 //   - There are no transactions over several keys, no listing of keys and no
 //     expiry. Values have at most [MaxValue] bytes.
 //

@@ -49,6 +49,7 @@ func (e Epoch) check(field string, r, w int) error {
 // a quorum of each key's old owners and of its new owners. It does not wait for a member that
 // was down from its beginning. A former owner deletes a key only when all owners have it.
 //
+// Keys are unavailable while too many of their new owners are down.
 // To take back a change whose keys are still being copied, call Reconfigure with a higher
 // number and the old nodes, or with any nodes that leave out a joining node that is down.
 // The earlier call then fails with [ErrEpoch]. While a member still runs release 2, start an

@@ -3,6 +3,7 @@ package quorum
 import (
 	"math"
 	"sync"
+	"sync/atomic"
 
 	"github.com/parley-go/parley/quorum/internal/hashtree"
 	"github.com/parley-go/parley/ring"
@@ -10,14 +11,16 @@ import (
 
 // An index is a hashtree.Tree that is safe for concurrent use.
 type index struct {
-	mu   sync.RWMutex
-	tree hashtree.Tree // guarded by mu
+	mu     sync.RWMutex
+	tree   hashtree.Tree // guarded by mu
+	newest atomic.Int64  // the highest Time so far; written under mu
 }
 
 func (x *index) set(key string, digest uint64, t int64, deleted bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.tree.Set(key, digest, t, deleted)
+	x.newest.Store(max(x.newest.Load(), min(t, maxTime)))
 }
 
 func (x *index) remove(key string) {

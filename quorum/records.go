@@ -37,17 +37,15 @@ func newRecords(storage Storage, logger *slog.Logger) *records {
 	return &records{storage: storage, logger: logger, updates: map[string]keyLock{}, onDamage: func() {}}
 }
 
-// scan builds the index. It returns the highest Time, and whether unknown records may be
-// missing.
-func (r *records) scan() (newest int64, incomplete bool, err error) {
+// scan builds the index. It reports whether unknown records may be missing.
+func (r *records) scan() (incomplete bool, err error) {
 	var lastKey string
 	for entry, scanErr := range r.storage.Scan() {
 		switch lastKey, err = entry.Key, scanErr; {
 		case err == nil:
 			r.setIndex(entry.Key, entry.Record)
-			newest = max(newest, entry.Record.Version.Time)
 		case !errors.Is(err, ErrCorrupt):
-			return 0, false, err
+			return false, err
 		case checkKey(entry.Key) != nil:
 			r.logger.Error("quorum: the storage is damaged", "err", err)
 			incomplete = true
@@ -56,9 +54,9 @@ func (r *records) scan() (newest int64, incomplete bool, err error) {
 		}
 	}
 	if err != nil && lastKey != "" { // the Storage may have stopped at the damaged record
-		return newest, true, nil
+		return true, nil
 	}
-	return newest, incomplete, err
+	return incomplete, err
 }
 
 func (r *records) setIndex(key string, record Record) {

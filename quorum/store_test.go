@@ -2,9 +2,11 @@ package quorum_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+	"unsafe"
 
 	"github.com/stretchr/testify/require"
 
@@ -98,5 +100,16 @@ func TestAReadDoesNotReturnARecordWhoseSyncFails(t *testing.T) {
 		go func() { _, _ = a.Put(t.Context(), "k", []byte("v"), quorum.Version{}) }()
 		synctest.Wait()
 		require.Equal(t, "(none)", c.get("a", "k"))
+	})
+}
+
+func TestAKeyDoesNotKeepTheStringItWasCutFrom(t *testing.T) {
+	simulate(t, quorum.Config{W: 3}, func(t *testing.T, c *world) {
+		line := strings.Repeat("x", 1000)
+		c.put("a", line[:3], "v")
+		require.Equal(t, 1, c.storages["a"].Len())
+		for e := range c.storages["a"].Scan() {
+			require.NotSame(t, unsafe.StringData(line), unsafe.StringData(e.Key))
+		}
 	})
 }

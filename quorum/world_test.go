@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -37,6 +38,9 @@ type world struct {
 	wrap   func(transport.Transport) transport.Transport // if set, for every node that starts
 
 	failing sync.Map // by node: the names of the methods of its Storage that fail
+	faults  sync.Map // by *quorum.Memory: its *diskFaults
+
+	changing func(node string, disk *quorum.Memory, key string, r quorum.Record) // if set, sees every write to a disk
 
 	mu       sync.Mutex                  // guards the following fields if several goroutines use them
 	nodes    map[string]node             // that run
@@ -130,7 +134,12 @@ func (c *world) start(tr *sim.Transport) *quorum.Store {
 		c.storages[name] = quorum.NewMemory()
 	}
 	config := c.config
-	config.Transport, config.Ring, config.Storage = tr, c.ring, watchedStorage{c.storages[name], c, name}
+	memory := c.storages[name]
+	disk := faultyDisk{Storage: watchedStorage{memory, c, name}, diskFaults: c.faultsOf(name)}
+	if c.changing != nil {
+		disk.changing = func(key string, r quorum.Record) { c.changing(name, memory, key, r) }
+	}
+	config.Transport, config.Ring, config.Storage = tr, c.ring, disk
 	if c.wrap != nil {
 		config.Transport = c.wrap(tr)
 	}
@@ -273,6 +282,9 @@ func (c *world) wait(d time.Duration) {
 	time.Sleep(d)
 	c.Wait()
 }
+
+// stall lets the virtual time of a disk's delay pass.
+func stall(delay *atomic.Int64) { time.Sleep(time.Duration(delay.Load())) }
 
 // putKeys writes 30 keys, and requireKeys reads them.
 func (c *world) putKeys(via, value string) {

@@ -82,7 +82,10 @@ func (s *State) continues(earlier *State) bool {
 // CleanStarted is the event that all writes from before a state have ended.
 type CleanStarted struct{ Began *State }
 
-func (e CleanStarted) apply(s *State, _ Env) error {
+func (e CleanStarted) apply(s *State, env Env) error {
+	if !s.handedOver {
+		s.newest = max(s.newest, env.Newest)
+	}
 	// An outdated node first deals with the keys of other nodes, because repair only
 	// corrects the keys that it owns.
 	if s.continues(e.Began) && !s.marks.IsOutdated() {

@@ -63,6 +63,7 @@ func (r *Report) Code(c *codec.Codec) {
 	codec.StrictBool(c, &r.HandedOver)
 	r.Gaps.code(c)
 	r.Downtime.code(c)
+	codeGaps(c, &r.YourDowntimes, maxDowntimes)
 	codec.Bounded(c, &r.Keys, math.MaxInt)
 	codec.Bounded(c, &r.Percent, 100)
 	codec.String(c, &r.Failure, MaxFailure)
@@ -73,8 +74,10 @@ func (g *Gap) code(c *codec.Codec) {
 	codec.Bounded(c, &g.To, MaxTime)
 }
 
-func (gaps *Gaps) code(c *codec.Codec) {
-	for i := range codec.Len(c, (*[]Gap)(gaps), maxGaps) {
+func (gaps *Gaps) code(c *codec.Codec) { codeGaps(c, (*[]Gap)(gaps), maxGaps) }
+
+func codeGaps(c *codec.Codec, gaps *[]Gap, limit int) {
+	for i := range codec.Len(c, gaps, limit) {
 		(*gaps)[i].code(c)
 	}
 }
@@ -137,6 +140,8 @@ func (s *State) Code(c *codec.Codec) {
 		s.lineage.code(c)
 		s.gaps.code(c)
 		s.unshared.code(c)
+		codeGaps(c, &s.downtimes, maxOwnDowntimes)
+		codec.Bounded(c, &s.newest, MaxTime)
 	}
 }
 
@@ -148,6 +153,7 @@ func (s *State) codePeers(c *codec.Codec) {
 		if c.Version == Format3 {
 			codec.FixedList(c, &p.replaced, maxReplaced)
 			codec.Bounded(c, &p.format, Format3)
+			codeGaps(c, &p.downtimes, maxDowntimes)
 		}
 	}
 }

@@ -11,8 +11,9 @@ import (
 // and a node keeps its records from a gap that is new to it. A gap arises in two ways:
 //
 //   - A node recovers, or heals a record, although too few owners still have their data.
-//   - All owners of some keys were down at the same time. They cannot tell whether they have
-//     come back with old disks. If they have not, no acknowledged write is in the gap.
+//   - A node has run with an old disk, and nobody has said so. Its real disk finds that out
+//     when it returns: it has records from a time in which, as its peers remember, the node
+//     was down.
 
 // A Gap is a range of Times in which the cluster may have lost writes. It excludes To.
 type Gap struct{ From, To int64 }
@@ -22,7 +23,7 @@ func (g Gap) isEmpty() bool { return g.From >= g.To }
 // Gaps are sorted and do not overlap. The elements never change.
 type Gaps []Gap
 
-const maxGaps = 32
+const maxGaps = 16
 
 func (gaps Gaps) cover(g Gap) bool {
 	return slices.ContainsFunc(gaps, func(known Gap) bool { return known.From <= g.From && g.To <= known.To })
@@ -61,28 +62,39 @@ func (s *State) learnGaps(r *Report, env Env) {
 	if r.OldRelease && !s.lineage.has(r.Incarnation) && s.Cluster() != 0 && r.Purged > s.marks.Settled && !env.Empty {
 		s.unshared = s.unshared.with(Gap{0, env.Latest}) // nothing proves that the sender shares this node's history
 	}
-	if s.downtime.isEmpty() || r.Downtime.isEmpty() {
-		return
-	}
-	for _, g := range s.view.Groups {
-		for _, owners := range g.Sides {
-			s.addGap(s.commonDowntime(g.Names(owners)))
+	for _, d := range r.YourDowntimes {
+		if slices.Contains(s.downtimes, d) {
+			continue
 		}
+		forgotten := len(s.downtimes) == maxOwnDowntimes && d.To <= s.newestAtStart
+		if d.From <= s.newestAtStart && !forgotten {
+			s.addGap(d)
+		}
+		s.downtimes = appendRecent(s.downtimes, d, maxOwnDowntimes)
 	}
 }
 
-func (s *State) commonDowntime(names []string) Gap {
-	common := Gap{0, MaxTime}
-	for _, name := range names {
-		var own Gap
-		if name == s.self {
-			own = s.downtime
-		} else if r := s.peer(name).Report; r != nil {
-			own = r.Downtime
-		}
-		common = Gap{max(common.From, own.From), min(common.To, own.To)}
+// A node remembers this many downtimes of each peer, and of itself.
+const (
+	maxDowntimes    = 4
+	maxOwnDowntimes = 32
+)
+
+// appendRecent returns the last elements of list and e, each once. It does not change list.
+func appendRecent[T comparable](list []T, e T, limit int) []T {
+	if slices.Contains(list, e) {
+		return list
 	}
-	return common
+	return slices.Concat(list[max(len(list)+1-limit, 0):], []T{e})
+}
+
+// noteDowntime remembers a downtime of the peer. If the peer has stored nothing since the
+// previous one, d replaces that one, so a node that restarts in a loop displaces no others.
+func (p *Peer) noteDowntime(d Gap) {
+	if !d.isEmpty() {
+		others := slices.DeleteFunc(slices.Clone(p.downtimes), func(old Gap) bool { return old.From == d.From })
+		p.downtimes = appendRecent(others, d, maxDowntimes)
+	}
 }
 
 // forgetSharedGaps ends the protection of records that the other owners have copied.
@@ -91,7 +103,6 @@ func (s *State) forgetSharedGaps() {
 		s.sharedAt = 0
 		return
 	}
-	s.downtime = Gap{}
 	if s.sharedAt == 0 {
 		s.sharedAt = s.marks.WriteFloor + 1
 	}

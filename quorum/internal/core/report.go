@@ -24,14 +24,15 @@ type Report struct {
 	Sum          uint64   // of the keys that both nodes own
 	Vote         Vote
 
-	OldRelease bool // the report had format 2, which lacks the following fields
-	Replaced   bool // the sender has known a later incarnation of the receiver
-	HandedOver bool // see CleanFinished
-	Gaps       Gaps
-	Downtime   Gap
-	Keys       int    // with a value
-	Percent    int    // of its keys that the sender has copied
-	Failure    string // what is wrong with its Storage; at most MaxFailure bytes
+	OldRelease    bool // the report had format 2, which lacks the following fields
+	Replaced      bool // the sender has known a later incarnation of the receiver
+	HandedOver    bool // see CleanFinished
+	Gaps          Gaps
+	Downtime      Gap    // of the sender: from its newest record to its last start
+	YourDowntimes []Gap  // that the receiver has reported
+	Keys          int    // with a value
+	Percent       int    // of its keys that the sender has copied
+	Failure       string // what is wrong with its Storage; at most MaxFailure bytes
 }
 
 // MaxFailure limits Report.Failure.
@@ -47,7 +48,7 @@ func (s *State) ReportFor(name string, g Greeting) *Report {
 	r := &Report{
 		Greeting: s.GreetingFor(name), Marks: s.marks, Vote: s.vote,
 		Replaced:   slices.Contains(s.peer(name).replaced, g.Incarnation),
-		HandedOver: s.handedOver, Gaps: s.gaps, Downtime: s.downtime,
+		HandedOver: s.handedOver, Gaps: s.gaps, Downtime: s.downtime, YourDowntimes: s.peer(name).downtimes,
 	}
 	if s.view.IsChanging() {
 		r.Incarnations = s.Incarnations(s.view.Members)
@@ -92,12 +93,12 @@ func (e ReportReceived) apply(s *State, env Env) error {
 		if err := s.CheckOldRelease(e.Peer, r.Greeting); err != nil {
 			return ReportFailed{e.Began, e.Peer, err}.apply(s, env)
 		}
-	} else if slices.Contains(p.replaced, r.Incarnation) {
+	} else if s.IsMember() && slices.Contains(p.replaced, r.Incarnation) { // only a member can tell the peer
 		return ReportFailed{e.Began, e.Peer, ErrOldDisk}.apply(s, env)
 	}
 	if p.Incarnation != r.Incarnation && p.Incarnation != 0 {
 		s.forgetCopies() // p has lost its data. Its records may now be only on peers that this node has already copied from.
-		p.replaced = slices.Concat(p.replaced[max(len(p.replaced)+1-maxReplaced, 0):], []uint64{p.Incarnation})
+		p.replaced = appendRecent(p.replaced, p.Incarnation, maxReplaced)
 	}
 	if p.Failures > 0 {
 		p.Err = nil
@@ -107,6 +108,7 @@ func (e ReportReceived) apply(s *State, env Env) error {
 	if r.OldRelease {
 		p.format = Format2
 	}
+	p.noteDowntime(r.Downtime)
 	s.learnGaps(r, env)
 	if !s.IsMember() {
 		return nil

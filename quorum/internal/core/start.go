@@ -16,8 +16,7 @@ func New(self string, first placement.Membership) *State {
 // Started is the first event of a node.
 type Started struct {
 	Self     string
-	Restored bool  // records may be missing or old
-	Newest   int64 // the highest Time of the node's records
+	Restored bool // records may be missing or old
 	Now      int64
 }
 
@@ -40,15 +39,14 @@ func (e Started) apply(s *State, env Env) error {
 		s.lineage.Bound = onEitherSide(s.recovered)
 	}
 	if s.Cluster() == 0 && !env.Empty {
-		s.unshared = Gaps{{0, min(e.Newest+1, MaxTime)}} // nothing says which cluster the records are from
+		s.unshared = Gaps{{0, min(env.Newest+1, MaxTime)}} // nothing says which cluster the records are from
 	}
-	if saved && !e.Restored {
-		s.downtime = Gap{min(max(e.Newest+1, s.marks.Purged), MaxTime), e.Now}
-		if s.view.N == 1 || len(s.peers) == 1 { // no other owner was up
-			s.addGap(s.downtime)
-		}
-	} else {
+	s.newestAtStart = env.Newest
+	if !saved || e.Restored {
 		s.beginIncarnation(env)
+	} else if onEitherSide(s.recovered) {
+		s.downtime = Gap{min(max(env.Newest+1, s.newest+1, s.marks.Purged), MaxTime), e.Now}
+		s.downtimes = appendRecent(s.downtimes, s.downtime, maxOwnDowntimes)
 	}
 	return nil
 }

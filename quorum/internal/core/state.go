@@ -27,15 +27,18 @@ type State struct {
 	peers       []Peer // one for each of view.Members, which may include this node
 	gaps        Gaps   // of the cluster
 	unshared    Gaps   // this node may have the only copies of its records in these gaps
+	downtimes   []Gap  // of this node, as far as this disk knows them
+	newest      int64  // the highest Time of a record that the cleaner may have removed
 	upgrading   bool   // the state is saved in format 2, so that the node can go back to release 2
 
-	first      placement.Membership // from the configuration
-	downtime   Gap                  // from the newest record to the start; zero once the node has caught up
-	sharedAt   int64                // a peer with this Marks.Settled has copied the unshared records; 0: not known yet
-	generation uint64               // changes when the copies so far no longer count
-	mayCopy    bool                 // the cleaner will not remove what repair copies
-	handedOver bool                 // the owners have the keys that this node no longer owns
-	repairs    uint64               // number of RepairRequested events
+	first         placement.Membership // from the configuration
+	downtime      Gap                  // from the newest record to the start
+	newestAtStart int64
+	sharedAt      int64  // a peer with this Marks.Settled has copied the unshared records; 0: not known yet
+	generation    uint64 // changes when the copies so far no longer count
+	mayCopy       bool   // the cleaner will not remove what repair copies
+	handedOver    bool   // the owners have the keys that this node no longer owns
+	repairs       uint64 // number of RepairRequested events
 }
 
 // A Peer is a member as this node knows it.
@@ -50,6 +53,7 @@ type Peer struct {
 
 	replaced  []uint64 // earlier incarnations, the oldest first
 	format    uint8    // of its last report; 0: unknown
+	downtimes []Gap    // the last ones that it has reported
 	lacksKeys bool     // by its last report in the present epoch
 	repairs   uint64   // State.repairs when the last round began
 }
@@ -70,6 +74,7 @@ type Env struct {
 	Expired int64  // see Report.Expired
 	Random  uint64 // differs for every event
 	Empty   bool   // the node has no records
+	Newest  int64  // the highest Time of the records that it has had since its start
 }
 
 // ErrViewChanged means that the node has left the view in which some work began.
@@ -176,7 +181,7 @@ func (s *State) enter(m placement.Membership) error {
 	for i, name := range v.Members {
 		p := s.peer(name)
 		peers[i] = Peer{
-			Name: name, Incarnation: p.Incarnation, Failures: p.Failures, replaced: p.replaced, format: p.format,
+			Name: name, Incarnation: p.Incarnation, Failures: p.Failures, replaced: p.replaced, format: p.format, downtimes: p.downtimes,
 			lacksKeys: p.lacksKeys && v.ID.Epoch == s.view.ID.Epoch,
 		}
 	}

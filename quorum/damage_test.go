@@ -1,0 +1,106 @@
+package quorum_test
+
+import (
+	"iter"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/quorum"
+)
+
+func TestADamagedRecordIsFetchedAndNeverReadAsAbsent(t *testing.T) {
+	for _, damage := range []func(c *world){
+		func(c *world) { c.damage("k", "a") },
+		func(c *world) { c.editStorage("a", func(*quorum.Memory) { c.damage("k", "a") }) },
+		func(c *world) { _ = c.storages["a"].Delete("k") },
+	} {
+		simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+			c.stop("c", false)
+			c.put("a", "k", "v")
+			c.put("a", "other", "v")
+			c.stop("b", false)
+			damage(c)
+			c.restart("c")
+			_, err := c.stores["c"].Get(t.Context(), "k")
+			require.ErrorIs(t, err, quorum.ErrCorrupt)
+			c.wait(5 * time.Second)
+			require.Equal(t, "v", c.stored("c", "other"), "repair goes on")
+			require.ErrorIs(t, c.nodes["a"].Status().Err, quorum.ErrCorrupt)
+			require.ErrorIs(t, c.nodes["a"].Repair(t.Context()), quorum.ErrCorrupt)
+			require.Equal(t, 1, c.nodes["a"].Stats().Damaged)
+
+			c.restart("b")
+			c.wait(2 * time.Second)
+			require.NoError(t, c.nodes["a"].Status().Err)
+			require.EqualValues(t, 1, c.nodes["a"].Stats().Healed)
+			require.Equal(t, "v", c.get("a", "k", quorum.Read{R: 3}))
+		})
+	}
+}
+
+func TestAKeyWithoutAGoodCopyFailsUntilItIsWritten(t *testing.T) {
+	for _, config := range []quorum.Config{{}, siblings(quorum.Config{})} {
+		simulate(t, config, func(t *testing.T, c *world) {
+			o := operator{world: c, ledger: newLedger(t, config.Service != "")}
+			require.NoError(t, o.send("a", "k", "old"))
+			c.wait(time.Second)
+			c.damage("k", abc...)
+			for range 2 {
+				_, err := o.read("a", "k")
+				require.ErrorIs(t, err, quorum.ErrCorrupt)
+				c.wait(5 * time.Second)
+			}
+			require.ErrorContains(t, c.nodes["b"].Status().Err, `no owner has a good copy of key "k"`)
+			require.NoError(t, o.send("a", "k", "new"))
+			got, err := o.read("b", "k")
+			require.NoError(t, err)
+			require.Equal(t, "new", got)
+			require.NoError(t, c.nodes["c"].Repair(t.Context()))
+		})
+	}
+}
+
+// A rebuiltStorage says that it has lost unknown records.
+type rebuiltStorage struct{ quorum.Storage }
+
+func (s rebuiltStorage) Scan() iter.Seq2[quorum.Entry, error] {
+	return func(yield func(quorum.Entry, error) bool) {
+		if yield(quorum.Entry{}, quorum.ErrCorrupt) {
+			s.Storage.Scan()(yield)
+		}
+	}
+}
+
+func TestANodeRecoversAfterUnknownDamage(t *testing.T) {
+	for _, damagedState := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, quorum.Config{}, abc...).startAll(abc...)
+			c.put("a", "kept", "v")
+			c.put("a", "k", "v")
+			synctest.Wait()
+			c.stop("a")
+			require.NoError(t, c.storages["a"].Delete("k"))
+			if c.config.Restored = damagedState; damagedState {
+				require.NoError(t, c.storages["a"].SaveState([]byte{3}))
+			} else {
+				c.storages["a"] = rebuiltStorage{c.storages["a"]}
+			}
+			require.NoError(t, c.start("a").Ready(t.Context()))
+			require.Equal(t, 2, c.stores["a"].Stats().Keys)
+		})
+	}
+}
+
+func TestAStalledDiskIsReported(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.faultsOf("a").writeDelay.Store(int64(5 * time.Second))
+		c.put("b", "k", "v")
+		c.wait(3 * time.Second)
+		require.ErrorContains(t, c.nodes["a"].Status().Err, "has not returned for 3")
+		c.wait(3 * time.Second)
+		require.NoError(t, c.nodes["a"].Status().Err)
+	})
+}

@@ -1,0 +1,102 @@
+package core
+
+import (
+	"encoding/hex"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/quorum/internal/placement"
+	"github.com/parley-go/parley/ring"
+)
+
+// golden returns the bytes at the end of a golden file.
+func golden(t testing.TB, name string) []byte {
+	text, err := os.ReadFile("../../testdata/" + name)
+	require.NoError(t, err)
+	fields := strings.Fields(string(text))
+	data, err := hex.DecodeString(fields[len(fields)-1])
+	require.NoError(t, err)
+	return data
+}
+
+func encode(s *State) []byte {
+	var c codec.Codec
+	s.Code(&c)
+	return c.Data
+}
+
+func decode(data []byte, first placement.Membership) (*State, bool) {
+	s, c := New("a", first), codec.Decoder(data)
+	s.Code(c)
+	return s, c.Done()
+}
+
+func TestTheSavedStateIsFrozen(t *testing.T) {
+	epoch := placement.Epoch{Number: 7, Nodes: []ring.Node{{Name: "a", Zone: "z", Weight: 2}}}
+	m := placement.Membership{
+		Settings: placement.Settings{N: 3, W: 2, Siblings: true}, Origin: 9, VirtualNodes: 128, Phase: placement.Copying,
+		Epochs: [placement.Sides]placement.Epoch{{}, epoch}, Removed: []string{"b"},
+	}
+	second := State{
+		self: "a", view: &placement.View{Membership: m}, incarnation: 5, recovered: [placement.Sides]bool{true, false},
+		marks: Marks{WriteFloor: 4, Settled: 2, Purged: 1}, vote: Vote{2, Proposal{1, epoch}},
+		peers: []Peer{{Name: "b", Incarnation: 3}}, upgrading: true,
+	}
+	third := second
+	third.upgrading, third.peers = false, []Peer{{Name: "b", Incarnation: 3, replaced: []uint64{4}, format: Format2, downtimes: []Gap{{12, 13}}}}
+	third.downtimes, third.newest = []Gap{{14, 15}}, 16
+	third.lineage, third.gaps, third.unshared = Lineage{[]uint64{6, 7}, true}, Gaps{{8, 9}}, Gaps{{10, 11}}
+	for file, want := range map[string]*State{"formats.golden": &second, "release3/state.golden": &third} {
+		data := golden(t, file)
+		require.Equal(t, data, encode(want))
+		got, ok := decode(data, placement.Membership{})
+		require.True(t, ok)
+		require.Equal(t, want, got)
+		for n := range data {
+			_, ok := decode(data[:n], placement.Membership{})
+			require.False(t, ok)
+		}
+	}
+}
+
+func TestAStateOfRelease1IsReadyIfTheMembersAreTheSame(t *testing.T) {
+	for members, ready := range map[string]bool{"a": true, "ab": false} {
+		first := stable(members)
+		first.Settings = placement.Settings{N: 1, W: 1}
+		s, ok := decode(golden(t, "release1/state.golden"), first)
+		require.True(t, ok)
+		require.Equal(t, ready, s.recovered == bothSides)
+		require.EqualValues(t, uint64(0x1a2abbbf490bda09), s.incarnation)
+	}
+}
+
+func TestAnUpgradedNodeCanGoBackUntilAllAreUpgraded(t *testing.T) {
+	n := newTestNode(t, "a", stable("abc"))
+	n.copyFrom("bc", &Report{Greeting: Greeting{7, 1, bothSides}})
+	n.upgrading = true
+	n.State, _ = decode(encode(n.State), stable("abc"))
+	n.do(Started{Self: "a"})
+	require.Equal(t, Lineage{[]uint64{1, 7}, true}, n.lineage)
+	n.hear("b", &Report{Greeting: Greeting{7, 1, bothSides}})
+	n.hear("c", &Report{Greeting: Greeting{7, 1, bothSides}, OldRelease: true})
+	require.EqualValues(t, Format2, encode(n.State)[0])
+	n.hear("c", &Report{Greeting: Greeting{7, 1, bothSides}})
+	require.EqualValues(t, Format3, encode(n.State)[0])
+}
+
+func FuzzState(f *testing.F) {
+	for _, file := range []string{"release1/state.golden", "formats.golden", "release3/state.golden"} {
+		f.Add(golden(f, file))
+	}
+	f.Fuzz(func(t *testing.T, data []byte) {
+		if s, ok := decode(data, stable("abc")); ok {
+			again, ok := decode(encode(s), stable("abc"))
+			require.True(t, ok)
+			require.Equal(t, encode(s), encode(again))
+		}
+	})
+}

@@ -1,0 +1,53 @@
+package quorum_test
+
+import (
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/quorum"
+)
+
+func TestASlowOwnerNeitherDelaysNorRepeatsAPut(t *testing.T) {
+	for _, via := range []string{"a", "client"} {
+		for _, readDelay := range []time.Duration{0, 700 * time.Millisecond} {
+			simulate(t, siblings(quorum.Config{}), func(t *testing.T, c *world) {
+				c.join("client")
+				c.faultsOf("a").writeDelay.Store(int64(700 * time.Millisecond))
+				c.faultsOf("a").readDelay.Store(int64(readDelay))
+				began, seen := time.Now(), nothingSeen
+				for i := range 10 {
+					require.NoError(t, c.putCart(via, key(i), seen))
+					seen = c.requireCart(via, key(i))
+				}
+				require.Less(t, time.Since(began), 100*time.Millisecond)
+				require.NoError(t, c.carts[via].Delete(t.Context(), "k", seen))
+				c.wait(10 * time.Second)
+				c.requireCart(via, "")
+			})
+		}
+	}
+}
+
+func TestOverlappingPutsAreAllKeptWithASmallClock(t *testing.T) {
+	simulate(t, siblings(quorum.Config{}), func(t *testing.T, c *world) {
+		c.join("client")
+		const writers = 60
+		for range 4 {
+			var puts sync.WaitGroup
+			for i := range writers {
+				puts.Go(func() { assert.NoError(t, c.putCart("client", key(i), nothingSeen)) })
+			}
+			puts.Wait()
+			values, seen := c.cart("b")
+			require.Len(t, strings.Fields(values), writers)
+			require.LessOrEqual(t, seen.Len(), 12, "four names for each owner")
+			require.NoError(t, c.carts["a"].Delete(t.Context(), "k", seen))
+			c.wait(3 * time.Second)
+		}
+	})
+}
