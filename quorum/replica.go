@@ -116,7 +116,7 @@ func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRe
 		if a.record, err = n.records.get(ctx, q.key); err != nil && n.records.isLost(q.key, err) {
 			err = nil // so that a write can replace it
 		}
-		a.digest = digestOf(q.key, a.record)
+		a.digest = n.records.index.get(q.key).Digest
 		a.record.Value = nil
 	case putRecord, repairRecord:
 		a.record, err = n.updateInView(ctx, v, q.key, func(s *core.State, old Record) (Record, error) { return n.applyWrite(s, q, old) })

@@ -62,7 +62,7 @@ func samples(f uint8) []sample {
 	}
 	ranges := []hashtree.Prefix{{}, {Digits: math.MaxUint64, Depth: hashtree.MaxDepth}}
 	summaries := []hashtree.Summary{{Sums: make([]uint64, hashtree.FanOut)}, {Entries: []hashtree.Entry{{Key: "k", Digest: digestOf("k", record)}}}}
-	introduction := core.Introduction{Membership: m, Lineage: core.Lineage{Founders: []uint64{5, 6}, Bound: true}}
+	introduction := core.Introduction{Membership: m, Lineage: core.Lineage{Founders: []uint64{5, 6}, Bound: true}, Known: []uint64{8}}
 	ofKey := func(q keyRequest) sample {
 		return newSample("keyRequest", f, q, keyRequest{kind: q.kind}, (*keyRequest).code)
 	}

@@ -92,6 +92,7 @@ func (i *Introduction) Code(c *codec.Codec) {
 	i.Membership.Code(c)
 	if c.Version != Format2 {
 		i.Lineage.code(c)
+		codec.FixedList(c, &i.Known, maxKnown)
 	}
 }
 

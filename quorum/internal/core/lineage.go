@@ -29,10 +29,6 @@ func (l Lineage) ID() uint64 {
 
 func (l Lineage) has(incarnation uint64) bool { return slices.Contains(l.Founders, incarnation) }
 
-func (l Lineage) conflictsWith(other Lineage) bool {
-	return l.ID() != 0 && other.ID() != 0 && !slices.ContainsFunc(other.Founders, l.has)
-}
-
 // yieldsTo reports whether a node gives up its cluster when it meets another one.
 func (l Lineage) yieldsTo(other Lineage) bool {
 	return !l.Bound && (other.Bound || other.ID() < l.ID())
@@ -54,11 +50,26 @@ func (s *State) Cluster() uint64 { return s.lineage.ID() }
 type Introduction struct {
 	Membership placement.Membership
 	Lineage    Lineage
+	// Known has the present and earlier incarnations of the members. A node that is upgraded
+	// after all founders have been replaced has only these in its lineage.
+	Known []uint64
 }
+
+const maxKnown = 2 * placement.MaxNodes * (maxReplaced + 1)
 
 // Introduction returns that of this node. empty says that it has no records.
 func (s *State) Introduction(empty bool) *Introduction {
-	return &Introduction{s.view.Membership, Lineage{s.lineage.Founders, s.lineage.Bound || !empty}}
+	known := s.Incarnations(s.view.Members)
+	for i := range s.peers {
+		known = append(known, s.peers[i].replaced...)
+	}
+	return &Introduction{s.view.Membership, Lineage{s.lineage.Founders, s.lineage.Bound || !empty}, known}
+}
+
+func (i *Introduction) conflictsWith(other Introduction) bool {
+	a, b := i.Lineage, other.Lineage
+	related := slices.ContainsFunc(a.Founders, b.has) || slices.ContainsFunc(i.Known, b.has) || slices.ContainsFunc(other.Known, a.has)
+	return a.ID() != 0 && b.ID() != 0 && !related
 }
 
 // Reasons why two nodes cannot work together.
@@ -69,11 +80,11 @@ var (
 
 // CheckJoin returns why the node cannot enter the views of another node, or nil.
 func (s *State) CheckJoin(other Introduction, empty bool) error {
-	m, own := other.Membership, s.Introduction(empty).Lineage
+	m, own := other.Membership, s.Introduction(empty)
 	if m.Settings != s.view.Settings || m.Origin != s.view.Origin && !s.hasNeverJoined() {
 		return s.mismatchError(m)
 	}
-	if own.Bound && own.conflictsWith(other.Lineage) {
+	if own.Lineage.Bound && own.conflictsWith(other) {
 		return s.otherClusterError(other.Lineage)
 	}
 	return nil
@@ -100,10 +111,10 @@ func (s *State) otherClusterError(other Lineage) error {
 // this cluster has never seen. That release would delete the data when it gets a report.
 func (s *State) CheckOldRelease(name string, g Greeting) error {
 	p := s.peer(name)
-	if p.format != Format3 || !onEitherSide(g.Recovered) || g.Incarnation == p.Incarnation || s.lineage.has(g.Incarnation) {
+	if !s.IsMember() || p.format != Format3 || !onEitherSide(g.Recovered) || g.Incarnation == p.Incarnation || s.lineage.has(g.Incarnation) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s runs an earlier release with a Storage that %s does not know; %s", ErrOtherCluster, name, s.self, otherClusterAdvice)
+	return fmt.Errorf("%w: %s runs an earlier release with a Storage that %s does not know, so upgrade it first; %s", ErrOtherCluster, name, s.self, otherClusterAdvice)
 }
 
 // ClusterError returns an error if at least half of the members belong to other clusters.
@@ -125,9 +136,9 @@ func (s *State) ClusterError() (err error) {
 type Adopt Introduction
 
 func (e Adopt) apply(s *State, env Env) error {
-	m, own := e.Membership, s.Introduction(env.Empty).Lineage
-	if own.conflictsWith(e.Lineage) {
-		if e.Lineage.yieldsTo(own) {
+	m, own := e.Membership, s.Introduction(env.Empty)
+	if own.conflictsWith(Introduction(e)) {
+		if e.Lineage.yieldsTo(own.Lineage) {
 			return nil
 		}
 		if err := s.CheckJoin(Introduction(e), env.Empty); err != nil {

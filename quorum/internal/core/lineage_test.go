@@ -19,6 +19,8 @@ func TestWhichClusterANodeJoins(t *testing.T) {
 	}{
 		"a new node":                 {of(false), of(true, 7), false, 7, 2, nil},
 		"a common founder":           {of(true, 8, 9), of(true, 7, 9), true, 7, 2, nil},
+		"the peer knows a founder":   {of(true, 3), of(true, 7), true, 3, 2, nil},
+		"the node knows a founder":   {of(true, 8), of(true, 1), true, 1, 2, nil},
 		"a peer of release 2":        {of(true, 8), of(false), true, 8, 2, nil},
 		"another cluster":            {of(true, 8), of(true, 7), false, 8, 1, ErrOtherCluster},
 		"records bind a node":        {of(false, 8), of(true, 7), true, 8, 1, ErrOtherCluster},
@@ -29,7 +31,7 @@ func TestWhichClusterANodeJoins(t *testing.T) {
 		n, later := newTestNode(t, "a", stable("abc")), stable("abd")
 		later.Epochs[placement.New].Number = 2
 		n.lineage, n.env.Empty = test.own, !test.hasRecords
-		require.ErrorIs(t, n.try(Adopt{later, test.other}), test.err, name)
+		require.ErrorIs(t, n.try(Adopt{later, test.other, []uint64{3}}), test.err, name)
 		require.Equal(t, test.cluster, n.Cluster(), name)
 		require.Equal(t, test.epoch, n.view.ID.Epoch, name)
 	}
