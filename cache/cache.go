@@ -1,0 +1,118 @@
+package cache
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/ring"
+)
+
+// A Cache is this node's part of a cache. Start makes one. All methods are safe for concurrent use.
+type Cache struct {
+	config         Config
+	started        time.Time
+	loaded, copies entries
+	hot            *ring.HotKeys
+	hits           stripedCounter
+
+	ctx         context.Context // ends at Close, while mu is held
+	cancel      context.CancelFunc
+	stopServing func()
+	goroutines  sync.WaitGroup
+
+	mu            sync.Mutex
+	members       members
+	invalidations invalidations
+	stats         Stats
+}
+
+// An Item is the result of Get.
+type Item struct {
+	Value []byte        // shared with other callers: do not change it
+	Age   time.Duration // since its load began
+	Stale bool          // it has expired, and Load fails
+}
+
+// Start returns an empty cache. The error is ErrInvalid.
+func Start(config Config) (*Cache, error) {
+	config.setDefaults()
+	if err := config.validate(); err != nil {
+		return nil, err
+	}
+	c := &Cache{config: config, started: time.Now(), stopServing: func() {}}
+	c.ctx, c.cancel = context.WithCancel(context.Background())
+	if config.Transport == nil {
+		c.loaded, c.copies = newEntries(config.MaxBytes), newEntries(0)
+		return c, nil
+	}
+	c.loaded, c.copies = newEntries(config.MaxBytes/8*7), newEntries(config.MaxBytes/8)
+	var err error
+	if c.hot, err = ring.NewHotKeys(ring.HotKeysConfig{Threshold: 0.002, Window: 8000}); err != nil { // hot from 16 fetches
+		return nil, err
+	}
+	if err := c.SetMembers(config.Members); err != nil {
+		return nil, err
+	}
+	c.stopServing = config.Transport.Serve(config.Service, c.serve)
+	return c, nil
+}
+
+func (c *Cache) now() time.Duration { return time.Since(c.started) }
+
+// Get returns the value of a key, and loads it if necessary. If ctx ends, the load goes on.
+//
+// Errors: ErrNotFound, ErrTooLarge, ErrBusy, ErrClosed, that of ctx, and that of Load, which is not
+// cached. If Load ran on another node, its error is a *transport.RemoteError.
+func (c *Cache) Get(ctx context.Context, key string) (Item, error) {
+	now := c.now()
+	held := c.loaded.store.Get(key)
+	if held == nil || now >= held.reloadAt {
+		held = c.copies.store.Get(key)
+	}
+	if held != nil && now < held.reloadAt {
+		c.hits.increment()
+		return held.item(now)
+	}
+	if err := checkKey(key); err != nil {
+		return Item{}, err
+	}
+	e, err := c.getFromOwner(ctx, key)
+	if err != nil {
+		return Item{}, err
+	}
+	return e.item(c.now())
+}
+
+// Set writes a value to the source with Config.Save, and then invalidates the key. It does so even if
+// Save fails, because the write may have taken effect. The next Get loads the value. To tell the errors
+// of the two steps apart, write to the source yourself and call Invalidate.
+//
+// Errors: those of Save and Invalidate. After ErrInvalid or ErrTooLarge, nothing was saved.
+func (c *Cache) Set(ctx context.Context, key string, value []byte) (err error) {
+	if c.config.Save == nil {
+		return fmt.Errorf("%w: Set needs Config.Save", ErrInvalid)
+	}
+	if c.ctx.Err() != nil {
+		return ErrClosed
+	}
+	if err := errors.Join(checkKey(key), c.checkValue(key, value)); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, c.Invalidate(ctx, key)) }() // also if Save panics
+	return c.config.Save(ctx, key, value)
+}
+
+// Close frees the memory, and ends all calls with an error. It cancels the contexts of running loads,
+// but does not wait for Load to return. The Transport stays open. The error is always nil.
+func (c *Cache) Close() error {
+	c.mu.Lock()
+	c.cancel()
+	c.drop(dropEntries, allKeys())
+	c.mu.Unlock()
+	c.stopServing()
+	c.goroutines.Wait()
+	return nil
+}

@@ -1,0 +1,77 @@
+package cache
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/parley-go/parley/internal/validate"
+	"github.com/parley-go/parley/transport"
+)
+
+// Config configures a Cache. Only Load is required. Use the same settings on all nodes.
+type Config struct {
+	// Load reads the value of a key from the source. It returns or wraps ErrNotFound if there is
+	// none. It runs concurrently for different keys. Its context ends after LoadTimeout or at Close,
+	// but not with that of a caller, because several callers may wait for it. A panic becomes their
+	// error. The Cache copies the value.
+	Load func(ctx context.Context, key string) ([]byte, error)
+	// Save writes a value to the source. Only Set needs it.
+	Save func(ctx context.Context, key string, value []byte) error
+
+	// MaxBytes limits the memory of this node. An entry counts as its key, its value and 160 bytes.
+	// A value may have an eighth of MaxBytes. Default 64 MiB; at least 64 KiB.
+	MaxBytes int64
+	// TTL is how long a value is used after its load began. Up to a tenth is taken off at random, so
+	// that values that were loaded together do not expire together. A read in the last tenth of the
+	// time starts a load in the background. Default 1 minute; 1 ms to 10 years.
+	TTL time.Duration
+	// NotFoundTTL is the same for ErrNotFound. Default 10 s, or TTL if that is less; 1 ms to TTL.
+	NotFoundTTL time.Duration
+	// StaleOnError is how long an expired value is still returned if Load fails. Load is then tried
+	// once a second. An invalidated value is never returned. Default 0; at most 10 years.
+	StaleOnError time.Duration
+	// LoadTimeout limits the wait for one call of Load. Default 10 s; 1 ms to 1 hour.
+	LoadTimeout time.Duration
+	// MaxLoads limits the calls of Load that run on this node, including those that ignore the end of
+	// their context. Default 1,024; at least 1.
+	MaxLoads int
+
+	// Transport connects the nodes. Without it the cache is local.
+	Transport transport.Transport
+	// Service tells the caches on one Transport apart. Default "cache".
+	Service string
+	// Members are the names of all nodes, usually including this one. They are required with a
+	// Transport. See [Cache.SetMembers].
+	Members []string
+	// PeerTimeout is how long a member has to confirm an invalidation, or that it is alive. A Get waits
+	// up to 1.5 times that long for a silent owner. Default 1 s; 1 ms to 1 hour.
+	PeerTimeout time.Duration
+}
+
+func (c *Config) setDefaults() {
+	c.MaxBytes = cmp.Or(c.MaxBytes, 64<<20)
+	c.TTL = cmp.Or(c.TTL, time.Minute)
+	c.NotFoundTTL = cmp.Or(c.NotFoundTTL, min(c.TTL, 10*time.Second))
+	c.LoadTimeout = cmp.Or(c.LoadTimeout, 10*time.Second)
+	c.MaxLoads = cmp.Or(c.MaxLoads, 1024)
+	c.Service = cmp.Or(c.Service, "cache")
+	c.PeerTimeout = cmp.Or(c.PeerTimeout, time.Second)
+}
+
+func (c *Config) validate() error {
+	const tenYears = 10 * 366 * 24 * time.Hour
+	within := func(d, most time.Duration) bool { return d >= time.Millisecond && d <= most }
+	check := validate.New(ErrInvalid, "Config")
+	check.Field(c.Load != nil, "Load", nil, "set")
+	check.Field(c.MaxBytes >= 64<<10, "MaxBytes", c.MaxBytes, "at least 65536")
+	check.Field(within(c.TTL, tenYears), "TTL", c.TTL, "1ms to 10 years")
+	check.Field(c.NotFoundTTL == c.TTL || within(c.NotFoundTTL, c.TTL), "NotFoundTTL", c.NotFoundTTL, "1ms to TTL")
+	check.Field(c.StaleOnError == 0 || within(c.StaleOnError, tenYears), "StaleOnError", c.StaleOnError, "0, or 1ms to 10 years")
+	check.Field(within(c.LoadTimeout, time.Hour), "LoadTimeout", c.LoadTimeout, "1ms to 1h")
+	check.Field(c.MaxLoads >= 1, "MaxLoads", c.MaxLoads, "at least 1")
+	check.Field(transport.CheckName("service", c.Service) == nil, "Service", c.Service, "at most 255 bytes")
+	check.Field((c.Transport != nil) == (len(c.Members) > 0), "Members", c.Members, "set together with Transport")
+	check.Field(within(c.PeerTimeout, time.Hour), "PeerTimeout", c.PeerTimeout, "1ms to 1h")
+	return check.Err()
+}

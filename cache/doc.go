@@ -1,0 +1,37 @@
+// Package cache keeps the answers of a slow source, such as a database, in the memory of one
+// process or of all nodes of a service.
+//
+//	users, err := cache.Start(cache.Config{Load: loadUser, TTL: time.Minute})
+//	...
+//	item, err := users.Get(ctx, "42")
+//	...
+//	err = users.Invalidate(ctx, "42") // after the database has changed
+//
+// With a Transport and Members, each key has an owner. The owner loads it, and the other nodes fetch
+// it from there. A node keeps a copy of the keys that it fetches often. If the owner does not answer,
+// a node asks the next one on the ring, and then loads the key itself.
+//
+// # Guarantees
+//
+//   - After Invalidate has returned nil, no new Get on any node returns a value whose load began
+//     before the call. This needs all running nodes in the member list of the node that calls it.
+//   - Whatever fails, no value stays in the cache for longer than TTL after its load began. With
+//     StaleOnError it may be returned for that much longer, marked as Stale.
+//   - One load of a key runs at a time in the cluster, while the nodes agree on the members and reach
+//     the owner. Otherwise one runs on each node at most. An invalidation or a LoadTimeout allows one more.
+//
+// # What to know
+//
+//   - Invalidate calls every member twice. So the package is for up to about 50 nodes, and for data
+//     that is read far more often than changed.
+//   - While a member is down, Invalidate returns an error. Remove failed members with SetMembers.
+//   - No data moves when the members change. A new owner loads its keys again.
+//   - Eviction weighs how recently and how often a key was read, so a scan does not push out
+//     popular keys. The algorithm is S3-FIFO (Yang et al., SOSP 2023).
+//
+// # When to use otter
+//
+// github.com/maypok86/otter alone is the better choice if each process can hold all the keys that
+// it reads, and a value may stay old until its TTL ends. It stores Go values instead of bytes, and
+// has more hits on loops over more keys than fit.
+package cache

@@ -1,0 +1,162 @@
+package cache_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/cache"
+	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/quorum"
+	"github.com/parley-go/parley/ring"
+	"github.com/parley-go/parley/transport/mem"
+)
+
+// A database stands for yours.
+type database struct{ rows sync.Map }
+
+func (d *database) read(_ context.Context, key string) ([]byte, error) {
+	if value, found := d.rows.Load(key); found {
+		return value.([]byte), nil
+	}
+	return nil, cache.ErrNotFound
+}
+
+func (d *database) write(_ context.Context, key string, value []byte) error {
+	d.rows.Store(key, value)
+	return nil
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
+
+// Cache-aside: change the database first, and then invalidate the key.
+func Example() {
+	ctx, db := context.Background(), new(database)
+	users, err := cache.Start(cache.Config{Load: db.read, TTL: time.Minute})
+	check(err)
+	defer users.Close()
+
+	_, err = users.Get(ctx, "42")
+	fmt.Println(errors.Is(err, cache.ErrNotFound))
+
+	check(db.write(ctx, "42", []byte("Ann")))
+	check(users.Invalidate(ctx, "42"))
+	var item cache.Item
+	for range 100 {
+		item = must(users.Get(ctx, "42"))
+	}
+	fmt.Printf("%s, after %d loads\n", item.Value, users.Stats().Loads)
+	// Output:
+	// true
+	// Ann, after 2 loads
+}
+
+// The members follow gossip. A node that gossip has declared failed, but that still runs, gets no
+// invalidations. So let your readiness check fail while HasQuorum is false.
+func ExampleCache_SetMembers() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	db, network := new(database), mem.NewNetwork()
+	nodes := map[string]*cache.Cache{}
+	var complete sync.WaitGroup
+	for _, name := range []string{"a", "b"} {
+		t := must(network.Join(name))
+		defer t.Close()
+		// Start the cache first, so that it answers as soon as the others know this node.
+		users := must(cache.Start(cache.Config{Load: db.read, Save: db.write, Transport: t, Members: []string{name}}))
+		defer users.Close()
+		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a"}}))
+		defer cluster.Close()
+
+		complete.Add(1)
+		knowsBoth := sync.OnceFunc(complete.Done)
+		go func() {
+			for range cluster.Events(ctx) {
+				var names []string
+				for member := range cluster.Members() {
+					names = append(names, member.Name)
+				}
+				if users.SetMembers(names) == nil && len(names) == 2 {
+					knowsBoth()
+				}
+			}
+		}()
+		nodes[name] = users
+	}
+	complete.Wait()
+
+	for _, name := range []string{"Ann", "Anna"} {
+		check(nodes["a"].Set(ctx, "42", []byte(name)))
+		fmt.Printf("%s\n", must(nodes["b"].Get(ctx, "42")).Value)
+	}
+	// Output:
+	// Ann
+	// Anna
+}
+
+// Write-back: Set returns before the database has the value. A cache may lose any entry, so the value
+// is kept in a quorum store, and its key waits in a queue. If Set fails, repeat it.
+func Example_writeBack() {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	db, t := new(database), must(mem.NewNetwork().Join("a"))
+	defer t.Close()
+	nodes := must(ring.New(ring.Config{}, ring.Node{Name: "a"})) // in production three, with quorum/bolt
+	recent := must(quorum.Start(quorum.Config{Transport: t, Ring: nodes, N: 1, Storage: quorum.NewMemory()}))
+	defer recent.Close()
+	check(recent.Ready(ctx))
+	dir := must(os.MkdirTemp("", "queue"))
+	defer os.RemoveAll(dir)
+	queue := must(pubsub.OpenLog(dir, pubsub.LogConfig{}))
+	defer queue.Close()
+
+	load := func(ctx context.Context, key string) ([]byte, error) {
+		value, err := recent.Get(ctx, key)
+		if err != nil {
+			return nil, err
+		}
+		if len(value.Siblings) == 0 {
+			return db.read(ctx, key)
+		}
+		return value.Siblings[0], nil
+	}
+	save := func(ctx context.Context, key string, value []byte) error {
+		if _, err := recent.Put(ctx, key, value, quorum.Version{}); err != nil {
+			return err
+		}
+		_, err := queue.Append(ctx, "changed", key, nil)
+		return err
+	}
+	users := must(cache.Start(cache.Config{Load: load, Save: save}))
+	defer users.Close()
+
+	check(users.Set(ctx, "42", []byte("Ann")))
+	fmt.Printf("cache: %s\n", must(users.Get(ctx, "42")).Value)
+
+	_ = queue.Consume(ctx, "changed", pubsub.Group{Name: "database"}, func(ctx context.Context, m pubsub.Message) error {
+		defer cancel() // ends this example
+		newest, err := load(ctx, m.Key)
+		if err != nil {
+			return err
+		}
+		return db.write(ctx, m.Key, newest)
+	})
+	fmt.Printf("database: %s\n", must(db.read(ctx, "42")))
+	// Output:
+	// cache: Ann
+	// database: Ann
+}

@@ -1,0 +1,73 @@
+package cache_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/cache"
+)
+
+func TestNodesThatNameEachOtherAsOwner(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		require.NoError(t, c.a.SetMembers([]string{"b"}))
+		onA, onB := c.getLater(c.a), c.getLater(c.b)
+		require.Equal(t, "00", <-onA+<-onB)
+		require.Less(t, c.Elapsed(), 2*loadTime)
+	})
+}
+
+func TestMembersWithoutThisNode(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		c.makeCopies()
+		for _, node := range c.nodes() {
+			require.NoError(t, node.SetMembers([]string{"b", "a", "b"}))
+		}
+		c.requireEverywhere("0")
+		require.NoError(t, c.change(c.a))
+		c.requireEverywhere("1")
+		require.NoError(t, c.change(c.c))
+		c.requireEverywhere("2")
+	})
+}
+
+func TestDeadOwnerCostsOneLoad(t *testing.T) {
+	for name, fail := range map[string]func(*cluster){
+		"crashed": func(c *cluster) { c.Crash("a") },
+		"closed":  func(c *cluster) { c.a.Close() },
+		"silent":  func(c *cluster) { c.Partition([]string{"a"}, []string{"b", "c"}) },
+	} {
+		runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+			fail(c)
+			for range 10 {
+				onB, onC := c.getLater(c.b), c.getLater(c.c)
+				require.Equal(t, "00", <-onB+<-onC, name)
+			}
+			require.EqualValues(t, 1, c.loads.Load(), name)
+			require.Less(t, c.Elapsed(), 2*time.Second, name)
+		})
+	}
+}
+
+func TestFormerOwnerServesNothingOld(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		c.makeCopies()
+		require.NoError(t, c.b.SetMembers([]string{"b", "c"}))
+		require.NoError(t, c.c.SetMembers([]string{"b", "c"}))
+		require.NoError(t, c.change(c.b))
+		require.NoError(t, c.c.SetMembers([]string{"a", "b", "c"}))
+		require.Equal(t, "1", c.get(c.c))
+		c.requireEverywhere("1")
+	})
+}
+
+func TestInvalidMembersChangeNothing(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		for _, names := range [][]string{nil, {"b", ""}, {"b", " c"}} {
+			require.ErrorIs(t, c.b.SetMembers(names), cache.ErrInvalid)
+		}
+		c.get(c.b)
+		require.EqualValues(t, 1, c.a.Stats().Loads)
+	})
+}

@@ -1,0 +1,164 @@
+package cache
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+var (
+	errMustDrop    = errors.New("it may have missed an invalidation, and has not dropped its entries yet")
+	errRemoved     = errors.New("it is no member any more")
+	errStopping    = errors.New("it is stopping")
+	errOtherFormat = errors.New("it uses another format, or its service of this name is no cache")
+)
+
+// A peer is another member. A fetch may take as long as a load, so no timeout could tell a slow load
+// from a silent peer. Instead, a goroutine checks that the peer is alive while fetches wait for it.
+type peer struct {
+	cache *Cache
+	name  string
+	stop  context.CancelFunc
+
+	// The other fields are guarded by cache.mu.
+	problem error // the peer is asked only while this is nil
+	fetches map[*flight]openFetch
+	// missed counts the invalidations that the peer may have missed. madeUp is what missed was before
+	// the peer last dropped all its entries.
+	missed, madeUp uint64
+}
+
+type openFetch struct {
+	sentAt time.Duration
+	cancel context.CancelFunc
+}
+
+func startPeer(c *Cache, name string, mustDrop bool) *peer {
+	ctx, stop := context.WithCancel(c.ctx)
+	p := &peer{cache: c, name: name, stop: stop, fetches: map[*flight]openFetch{}}
+	if mustDrop {
+		p.missed, p.problem = 1, errMustDrop
+	}
+	c.goroutines.Go(func() { p.watch(ctx) })
+	return p
+}
+
+func (p *peer) watch(ctx context.Context) {
+	ticker := time.NewTicker(p.cache.config.PeerTimeout / 2)
+	defer ticker.Stop()
+	for {
+		if p.needsCheck() {
+			_ = p.drop(ctx, dropEntries, keySet{}) // records its error as the problem
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			p.cache.mu.Lock()
+			p.fail(errRemoved)
+			p.fetches = nil
+			p.cache.mu.Unlock()
+			return
+		}
+	}
+}
+
+// needsCheck also ends fetches whose request or response must have been lost.
+func (p *peer) needsCheck() bool {
+	c := p.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, f := range p.fetches {
+		if c.now()-f.sentAt > c.config.LoadTimeout+c.config.PeerTimeout {
+			f.cancel()
+		}
+	}
+	return p.problem != nil || len(p.fetches) > 0
+}
+
+// fail needs cache.mu.
+func (p *peer) fail(err error) {
+	p.problem = err
+	for _, f := range p.fetches {
+		f.cancel()
+	}
+}
+
+// beginFetch reports whether the peer may be asked.
+func (p *peer) beginFetch(fetch *flight, open openFetch) bool {
+	p.cache.mu.Lock()
+	defer p.cache.mu.Unlock()
+	if isStopped := p.fetches == nil; isStopped || p.problem != nil {
+		return false
+	}
+	p.fetches[fetch] = open
+	p.cache.stats.Fetches++
+	return true
+}
+
+func (p *peer) endFetch(fetch *flight) {
+	p.cache.mu.Lock()
+	defer p.cache.mu.Unlock()
+	delete(p.fetches, fetch)
+}
+
+func (p *peer) fetchFailed(err error) {
+	p.cache.mu.Lock()
+	defer p.cache.mu.Unlock()
+	p.problem = err
+}
+
+// drop tells the peer to drop keys, or all its entries if it has missed an invalidation.
+func (p *peer) drop(ctx context.Context, kind requestKind, keys keySet) error {
+	isInvalidation := keys.all || len(keys.list) > 0
+	p.cache.mu.Lock()
+	missed := p.missed
+	if missed > p.madeUp {
+		kind, keys = dropEntries, allKeys()
+	}
+	p.cache.mu.Unlock()
+
+	err := p.sendKeys(ctx, kind, keys)
+
+	p.cache.mu.Lock()
+	defer p.cache.mu.Unlock()
+	if err != nil {
+		if isInvalidation {
+			p.missed++
+		}
+		p.fail(err)
+		return err
+	}
+	p.madeUp = max(p.madeUp, missed)
+	if p.madeUp == p.missed {
+		p.problem = nil
+	}
+	return nil
+}
+
+func (p *peer) sendKeys(ctx context.Context, kind requestKind, keys keySet) error {
+	for {
+		first, rest := keys.split()
+		ctx, cancel := context.WithTimeout(ctx, p.cache.config.PeerTimeout)
+		_, err := p.call(ctx, request{kind: kind, keys: first})
+		cancel()
+		if err != nil || len(rest.list) == 0 {
+			return err
+		}
+		keys = rest
+	}
+}
+
+func (p *peer) call(ctx context.Context, r request) (response, error) {
+	data, err := p.cache.config.Transport.Call(ctx, p.name, p.cache.config.Service, r.encode())
+	if err != nil {
+		return response{}, err
+	}
+	answer, ok := decodeResponse(data)
+	switch {
+	case !ok || answer.status == notUnderstood:
+		return response{}, errOtherFormat
+	case answer.status == stopping:
+		return response{}, errStopping
+	}
+	return answer, nil
+}
