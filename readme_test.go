@@ -86,7 +86,7 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 		content, err := os.ReadFile(page)
 		require.NoError(t, err)
 		for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(string(content), -1) {
-			require.Contains(t, tests, name, page)
+			require.True(t, tests[name], "%s names %s, which is no test of this module", page, name)
 		}
 	}
 }
