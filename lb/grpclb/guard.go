@@ -17,16 +17,19 @@ import (
 
 // GuardUnary returns an interceptor that makes a call only if the guard allows it. Use it with a
 // breaker.Breaker for the service, so that calls fail at once while the whole service is down. A
-// single server that fails is the concern of the balancer.
+// single server that fails is the concern of the balancer: while other servers are available, a
+// Breaker counts its failures in a row as one.
 //
 // If the guard rejects a call, the error matches breaker.ErrRejected, and its code is Unavailable.
 // The package documentation says which codes of other errors count as failures.
 func GuardUnary(g breaker.Guard) grpc.UnaryClientInterceptor {
+	var outage outageFilter
 	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
 		return guarded(ctx, g, func(permit *sharedPermit) error {
+			ctx, filter := outage.watch(ctx, g)
 			var e exchange
 			err := invoke(ctx, method, request, reply, conn, e.observe(options)...)
-			permit.done(ctx, e.errorToReport(request, err))
+			permit.done(ctx, filter(e.errorToReport(request, err)))
 			return err
 		})
 	}
@@ -35,16 +38,21 @@ func GuardUnary(g breaker.Guard) grpc.UnaryClientInterceptor {
 // GuardStream is GuardUnary for streams. A breaker.Breaker counts a success when the caller
 // receives the first message. For other guards, a stream is a running call until it ends.
 func GuardStream(g breaker.Guard) grpc.StreamClientInterceptor {
+	var outage outageFilter
 	return func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
 		permit, err := acquire(ctx, g)
 		if err != nil {
 			return nil, err
 		}
 		var e exchange
-		s := &watchedStream{desc: desc, onAnswer: permit.answered}
+		ctx, filter := outage.watch(ctx, g)
+		s := &watchedStream{desc: desc, onAnswer: func() {
+			outage.recordSuccess()
+			permit.answered()
+		}}
 		ended := grpc.OnFinish(func(err error) {
 			if e.reachedServer() {
-				permit.done(ctx, s.errorToReport(err, len(e.trailer) > 0))
+				permit.done(ctx, filter(s.errorToReport(err, len(e.trailer) > 0)))
 			} else {
 				permit.done(ctx, unsentErrorToReport(err))
 			}

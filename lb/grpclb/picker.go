@@ -87,6 +87,7 @@ func (p *picker) pick(info balancer.PickInfo) (balancer.PickResult, error) {
 			return balancer.PickResult{}, err
 		}
 		if result, ok := p.servers[pick.Backend().Name].pick(info); ok {
+			setRoute(info.Ctx, p, pick.Backend().Name)
 			return attemptFrom(info.Ctx).start(pick, result), nil
 		}
 		pick.Done(errNotReady)
