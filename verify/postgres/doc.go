@@ -1,0 +1,2 @@
+// Package postgres tests package retry with the clients pgx and sqlx and a real PostgreSQL server.
+package postgres
