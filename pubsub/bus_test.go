@@ -336,7 +336,7 @@ func TestPublishDuringDrainReturnsErrClosed(t *testing.T) {
 		_, err := b.Publish(t.Context(), "a", 1)
 		errs <- err
 	}()
-	for cached := &b.routes[maphash.String(b.seed, "a")%cachedRoutes]; cached.Load() == nil; {
+	for missed := &b.missed[maphash.String(b.seed, "a")%cachedRoutes]; missed.Load() == 0; {
 		runtime.Gosched()
 	}
 	b.close()
@@ -554,10 +554,10 @@ func TestNewSubscriptionsReceiveCachedSubjects(t *testing.T) {
 		publish(t, b, len(all)-n, "a.b", 3)
 		s.Close()
 	}
-	found, err := b.match("a.b")
+	found, err := b.match("a.b", nil)
 	require.NoError(t, err)
 	require.Empty(t, found)
-	require.Empty(t, b.patterns.children, "closed subscriptions leave no patterns behind")
+	require.True(t, b.patterns.isUnused(), "closed subscriptions leave no patterns behind")
 }
 
 func TestConfig(t *testing.T) {

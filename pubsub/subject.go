@@ -14,6 +14,9 @@ const (
 
 // checkSubject returns an error unless messages can be published to the subject.
 func checkSubject(subject string) error {
+	if isPlainSubject(subject) {
+		return nil
+	}
 	if err := checkTokens("subject", subject); err != nil {
 		return err
 	}
@@ -21,6 +24,18 @@ func checkSubject(subject string) error {
 		return fmt.Errorf("%w: subject %q contains a wildcard", ErrInvalid, subject)
 	}
 	return nil
+}
+
+// isPlainSubject is a fast check that accepts most valid subjects, and no invalid ones.
+func isPlainSubject(subject string) bool {
+	previous := byte('.')
+	for _, c := range []byte(subject) {
+		if c <= '*' || c == '>' || c == '.' && previous == '.' {
+			return false
+		}
+		previous = c
+	}
+	return previous != '.' && len(subject) <= maxSubjectLength
 }
 
 // checkPattern returns an error unless the pattern can match a valid subject.
@@ -59,20 +74,65 @@ func checkTokens(kind, s string) error {
 type node[T any] struct {
 	parent        *node[T]
 	token         string
-	children      map[string]*node[T]
 	subscriptions []*Subscription[T] // their patterns end at this node
+
+	// Most nodes have one child, and need no map.
+	anyToken, anySuffix *node[T]
+	firstLiteral        *node[T]
+	otherLiterals       map[string]*node[T]
+}
+
+func (n *node[T]) child(token string) *node[T] {
+	switch {
+	case token == anyToken:
+		return n.anyToken
+	case token == anySuffix:
+		return n.anySuffix
+	case n.firstLiteral != nil && n.firstLiteral.token == token:
+		return n.firstLiteral
+	}
+	return n.otherLiterals[token]
+}
+
+func (n *node[T]) addChild(child *node[T]) {
+	switch {
+	case child.token == anyToken:
+		n.anyToken = child
+	case child.token == anySuffix:
+		n.anySuffix = child
+	case n.firstLiteral == nil:
+		n.firstLiteral = child
+	case n.otherLiterals == nil:
+		n.otherLiterals = map[string]*node[T]{child.token: child}
+	default:
+		n.otherLiterals[child.token] = child
+	}
+}
+
+func (n *node[T]) removeChild(child *node[T]) {
+	switch child {
+	case n.anyToken:
+		n.anyToken = nil
+	case n.anySuffix:
+		n.anySuffix = nil
+	case n.firstLiteral:
+		n.firstLiteral = nil
+	default:
+		delete(n.otherLiterals, child.token)
+	}
+}
+
+func (n *node[T]) isUnused() bool {
+	return len(n.subscriptions) == 0 && n.anyToken == nil && n.anySuffix == nil && n.firstLiteral == nil && len(n.otherLiterals) == 0
 }
 
 // add inserts a subscription below the root n.
 func (n *node[T]) add(pattern string, s *Subscription[T]) {
 	for token := range strings.SplitSeq(pattern, ".") {
-		child := n.children[token]
+		child := n.child(token)
 		if child == nil {
-			if n.children == nil {
-				n.children = map[string]*node[T]{}
-			}
 			child = &node[T]{parent: n, token: strings.Clone(token)}
-			n.children[child.token] = child
+			n.addChild(child)
 		}
 		n = child
 	}
@@ -88,19 +148,19 @@ func (n *node[T]) remove(s *Subscription[T]) {
 	n.subscriptions[s.index], moved.index = moved, s.index
 	n.subscriptions[last] = nil
 	n.subscriptions = n.subscriptions[:last]
-	for n.parent != nil && len(n.subscriptions) == 0 && len(n.children) == 0 {
-		delete(n.parent.children, n.token)
+	for n.parent != nil && n.isUnused() {
+		n.parent.removeChild(n)
 		n = n.parent
 	}
 }
 
 // match appends the subscriptions below n whose remaining pattern matches the subject.
 func (n *node[T]) match(subject string, found []*Subscription[T]) []*Subscription[T] {
-	if child := n.children[anySuffix]; child != nil {
+	if child := n.anySuffix; child != nil {
 		found = append(found, child.subscriptions...)
 	}
 	token, rest, more := strings.Cut(subject, ".")
-	for _, child := range [...]*node[T]{n.children[token], n.children[anyToken]} {
+	for _, child := range [...]*node[T]{n.child(token), n.anyToken} {
 		switch {
 		case child == nil:
 		case more:
