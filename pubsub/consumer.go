@@ -45,6 +45,7 @@ type member struct {
 func (m *member) exchange(ctx context.Context, next *consumer.Request) (result consumer.Response[Message], err error) {
 	q := m.common
 	q.version, q.lease, q.room, q.wait = next.Version, next.Request, next.Room, next.Wait
+	q.lease.Process = "local" // Serve replaces it
 	r, err := m.endpoint.attempt(ctx, &q, next.Failures, next.Timeout)
 	switch {
 	case errors.Is(err, errOldServer):

@@ -1,8 +1,6 @@
 package pubsub
 
 import (
-	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -16,32 +14,11 @@ import (
 	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/pubsub/internal/group"
 	"github.com/parley-go/parley/pubsub/internal/store"
-	"github.com/parley-go/parley/retry"
 )
 
-var golden = flag.Bool("pubsub.golden", false, "write testdata again; only for a new version of a format")
-
-func writeGoldenLog(t *testing.T) {
-	require.NoError(t, os.RemoveAll("testdata/log"))
-	l, err := OpenLog("testdata/log", LogConfig{SegmentSize: 4 << 10})
-	require.NoError(t, err)
-	for _, key := range []string{"done", "dead", "retry", "retry", "leased"} {
-		_, err := l.Append(t.Context(), "t", key, []byte("value"), Header{"name", key})
-		require.NoError(t, err)
-	}
-	w := startWorker(l, Group{}, func(ctx context.Context, m Message) error {
-		later := retry.After(errors.New("later"), time.Hour)
-		return map[string]Handler{"done": succeed, "dead": failWith(errPoison), "retry": failWith(later), "leased": hang}[m.Key](ctx, m)
-	})
-	synctest.Wait()
-	require.NoError(t, l.Close())
-	_ = w.stop()
-}
+var golden = flag.Bool("pubsub.golden", false, "write the golden files that do not exist yet")
 
 func TestFilesOfVersion1StayReadable(t *testing.T) {
-	if *golden {
-		synctest.Test(t, writeGoldenLog)
-	}
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		require.NoError(t, os.CopyFS(dir, os.DirFS("testdata/log")))
@@ -103,17 +80,12 @@ func TestWireFormatIsFrozen(t *testing.T) {
 		require.Equal(t, r, decoded)
 		fmt.Fprintf(&lines, "response %+q\n", r.encode())
 	}
-	if *golden {
-		require.NoError(t, os.WriteFile("testdata/wire.txt", []byte(lines.String()), 0o644))
-	}
-	want, err := os.ReadFile("testdata/wire.txt")
-	require.NoError(t, err)
-	require.Equal(t, string(want), lines.String())
+	requireGolden(t, "testdata/wire.txt", lines.String())
 }
 
 func TestNewerFormatIsNotCorrupt(t *testing.T) {
 	withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {
-		_, err := f.handleRemote(t.Context(), []byte{wireVersion + 1})
+		_, err := f.handleRemote(t.Context(), "a", []byte{wireVersion + 1})
 		require.ErrorIs(t, err, ErrNewerFormat)
 		f.add(1, "")
 		require.NoError(t, f.Close())
@@ -128,6 +100,10 @@ func FuzzWire(f *testing.F) {
 	for _, q := range sampleRequests() {
 		f.Add(q.encode())
 	}
+	for op := opAppendBatch; op <= opDiscardAll; op++ {
+		q := request{version: 2, op: op, topic: "t", group: "g", bodies: [][]byte{(&body{headers: []Header{ID("a")}}).encode()}}
+		f.Add(q.encode())
+	}
 	for _, r := range sampleResponses()[:3] {
 		f.Add(r.encode())
 	}
@@ -139,7 +115,7 @@ func FuzzWire(f *testing.F) {
 				_, _ = new(endpoint).decodeDeadLetter("t", "g", 1, entry)
 			}
 		}
-		if q := new(request); q.decode(data) != nil {
+		if q := new(request); q.decode(data) != nil || q.op == opDeleteTopic {
 			return
 		}
 		withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {
@@ -147,9 +123,10 @@ func FuzzWire(f *testing.F) {
 			f.consumeBriefly(Group{}, failWith(errPoison))
 			f.add(1, "k")
 			for range 2 {
-				_, _ = f.handleRemote(t.Context(), data)
+				_, _ = f.handleRemote(t.Context(), "a", data)
 			}
 			f.crashAndReopen()
+			require.Empty(t, f.Topics()[0].Damage)
 			require.GreaterOrEqual(t, len(f.messages(Oldest)), 2)
 		})
 	})

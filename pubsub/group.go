@@ -61,8 +61,8 @@ type Group struct {
 	// Deliveries count also if their lease is lost, for example in a crash. The default is
 	// 10. Use math.MaxInt to retry without end.
 	//
-	// After a lost lease, the last delivery of a message is the only one of its consumer. So with
-	// 2 or more, a message that kills the process makes no dead letters of those beside it.
+	// After a lost lease, the last delivery of a message is the only one of the group in its
+	// process. So with 2 or more, a message that kills the process takes no others along.
 	MaxDeliveries int
 
 	// Backoff computes the wait after a failed delivery. The default doubles from 1 s to

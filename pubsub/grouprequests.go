@@ -57,7 +57,7 @@ func (g *storedGroup) lease(ctx context.Context, q *request, r *response) error 
 	p := &poll{group: g, deadline: log.now() + int64(q.wait)}
 	defer p.stopWatching()
 	for first := true; ; first = false {
-		err := g.updateAndSync(ctx, func(now int64) error {
+		write, err := g.update(func(now int64) error {
 			if first {
 				if !g.state.Admit(now, q.lease.Consumer) {
 					return fmt.Errorf("%w: group %q has %d consumers, which is the limit", ErrFull, g.name, group.MaxConsumers)
@@ -70,13 +70,24 @@ func (g *storedGroup) lease(ctx context.Context, q *request, r *response) error 
 			}
 			return p.grant(now, q, r)
 		})
-		if err != nil || len(r.entries) > 0 || log.now() >= p.deadline {
+		if err != nil {
+			return err
+		}
+		g.preload(len(r.entries))
+		if _, err := write.Wait(ctx); err != nil || len(r.entries) > 0 || log.now() >= p.deadline {
 			return err
 		}
 		if err := p.wait(ctx); err != nil {
 			return err
 		}
 	}
+}
+
+// preload reads the messages for the next request while the journal syncs.
+func (g *storedGroup) preload(count int) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.messageCursor.Preload(g.state.Next(), count)
 }
 
 // grant leases the messages that are ready and fit into the response.
@@ -108,6 +119,9 @@ func (g *storedGroup) grant(now, wallClock int64, q *request, r *response) error
 		}
 		if !q.lease.Remote {
 			entry.Data = slices.Clone(entry.Data) // the handler may change it
+		}
+		if len(r.entries) == 1 { // more are likely to follow
+			r.entries, r.grants = slices.Grow(r.entries, min(q.room, 64)), slices.Grow(r.grants, min(q.room, 64))
 		}
 		granted += len(entry.Data) + entryOverhead
 		r.entries = append(r.entries, entry)

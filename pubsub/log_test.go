@@ -32,6 +32,7 @@ func TestInvalidLogConfigNamesTheField(t *testing.T) {
 	for field, config := range map[string]LogConfig{
 		"MaxBytes": {MaxBytes: 100}, "MaxAge": {MaxAge: 7}, "SegmentSize": {SegmentSize: 2 << 30},
 		"MaxTopics": {MaxTopics: -1}, "MaxGroups": {MaxGroups: -1}, "MaxDeadLetters": {MaxDeadLetters: -1},
+		"DuplicateWindow": {DuplicateWindow: -1}, "MaxIDs": {MaxIDs: -1},
 	} {
 		_, err := OpenLog(t.TempDir(), config)
 		require.ErrorIs(t, err, ErrInvalid)

@@ -27,10 +27,10 @@ func Serve(t transport.Transport, log *Log) (stop func(), err error) {
 		return nil, ErrClosed
 	}
 	serving, cancel := context.WithCancel(context.Background())
-	unregister := t.Serve(service, func(ctx context.Context, _ string, data []byte) ([]byte, error) {
+	unregister := t.Serve(service, func(ctx context.Context, from string, data []byte) ([]byte, error) {
 		ctx, release := withCancelFrom(ctx, serving)
 		defer release()
-		r, err := log.handleRemote(ctx, data)
+		r, err := log.handleRemote(ctx, from, data)
 		if errors.Is(err, ErrClosed) || errors.Is(err, context.Canceled) {
 			err = fmt.Errorf("%w: node %q has stopped serving its log", transport.ErrUnreachable, t.Local())
 		}
@@ -60,7 +60,7 @@ func withCancelFrom(ctx, other context.Context) (child context.Context, release 
 }
 
 // handleRemote answers a request that may be invalid in any way.
-func (l *Log) handleRemote(ctx context.Context, data []byte) (response, error) {
+func (l *Log) handleRemote(ctx context.Context, from string, data []byte) (response, error) {
 	q := &request{}
 	if err := q.decode(data); err != nil {
 		return response{}, err
@@ -73,6 +73,7 @@ func (l *Log) handleRemote(ctx context.Context, data []byte) (response, error) {
 		q.bodies[i] = slices.Clone(q.bodies[i])
 	}
 	q.lease.Remote, q.wait = true, min(max(q.wait, 0), followWait)
+	q.lease.Process = "node " + from
 	return l.call(ctx, q)
 }
 

@@ -270,3 +270,67 @@ func TestLeaseShorterThanARequestIsLogged(t *testing.T) {
 		require.Contains(t, logged.String(), "Group.Lease")
 	})
 }
+
+func TestContextOfAHandlerEndsBeforeItsLease(t *testing.T) {
+	for _, cutAfter := range []time.Duration{time.Millisecond, 4 * time.Second, time.Minute} {
+		for _, handlers := range []int{1, 30} {
+			withCluster(t, sim.Config{}, func(t *testing.T, c *cluster) {
+				c.addMany(handlers, "")
+				started, ended := make(chan struct{}, handlers), make(chan time.Time, handlers)
+				a := startWorker(c.connect("a"), Group{Concurrent: handlers}, func(ctx context.Context, m Message) error {
+					started <- struct{}{}
+					defer func() { ended <- time.Now() }()
+					return hang(ctx, m)
+				})
+				defer a.stop()
+				<-started
+				time.Sleep(cutAfter)
+				c.world.Cut("a", "broker")
+				b := startWorker(c.Log, Group{}, func(context.Context, Message) error {
+					assert.GreaterOrEqual(t, time.Since(<-ended), time.Second, "a tenth of the lease")
+					return nil
+				})
+				defer b.stop()
+				require.Len(t, b.after(20*time.Second), handlers)
+			})
+		}
+	}
+}
+
+func TestClientWorksWithAServerOfVersion1(t *testing.T) {
+	withCluster(t, sim.Config{}, func(t *testing.T, c *cluster) {
+		node := c.world.Join("old")
+		stop := node.Serve(service, func(ctx context.Context, _ string, data []byte) ([]byte, error) {
+			r, err := response{}, ErrNewerFormat
+			if data[0] == 1 {
+				r, err = c.handleRemote(ctx, "a", data)
+			}
+			if err != nil {
+				r = errorResponse(err)
+			}
+			r.version = 1
+			return r.encode(), nil
+		})
+		client, err := Connect(c.world.Join("a"), "old")
+		require.NoError(t, err)
+		for _, h := range []Header{ID("a"), DeliverAt(time.Now())} {
+			_, err = client.Append(t.Context(), "t", "", nil, h)
+			require.ErrorIs(t, err, ErrNewerFormat)
+		}
+		require.ErrorContains(t, client.DeleteTopic(t.Context(), "t"), "upgrade")
+		_, err = client.Append(t.Context(), "t", "", nil)
+		require.NoError(t, err)
+		w := startWorker(client, Group{}, failWith(Postpone(nil, time.Minute)))
+		defer w.stop()
+		require.Equal(t, []string{"1/1", "1/2"}, w.after(70*time.Second))
+		s, err := client.Status(t.Context(), "t", "g")
+		require.NoError(t, err)
+		require.Equal(t, 1, s.Retrying)
+
+		stop()
+		time.Sleep(time.Second)
+		_, err = Serve(node, c.Log)
+		require.NoError(t, err)
+		require.Equal(t, []string{"1/3", "1/3"}, w.after(2*time.Minute), "after the upgrade")
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"container/heap"
 	"maps"
 	"math"
+	"slices"
 )
 
 // MaxConsumers limits the consumers of a group.
@@ -28,6 +29,8 @@ type consumer struct {
 	request uint64 // the highest number so far
 	expires int64
 	left    bool
+	process string
+	stuck   bool             // it has a handler that ignores its context, so it may never ask for a message again
 	leases  map[uint64]*item // by offset
 
 	lastGrant uint64 // the highest number of a request that got a lease
@@ -62,6 +65,8 @@ func (s *State) Report(now int64, r *Request) (lost []LeaseID) {
 	c := s.consumer(r.Consumer)
 	if r.Number > c.request {
 		c.request, c.expires, c.left = r.Number, now+r.Lease, r.Leave
+		c.process = r.Process
+		c.stuck = slices.ContainsFunc(r.Reports, func(r Report) bool { return r.Outcome == Overdue })
 	}
 	for _, report := range r.Reports {
 		it := c.leases[report.Offset]

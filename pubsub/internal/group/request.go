@@ -20,7 +20,8 @@ type Request struct {
 
 	Lease         int64 // the length of leases
 	MaxDeliveries int
-	Remote        bool // the consumer can outlive the process of the broker; not encoded
+	Remote        bool   // the consumer can outlive the process of the broker; not encoded
+	Process       string // if set, the same for all consumers that one crash ends; not encoded
 }
 
 // Fields encodes or decodes a request. Version 1 has no Keep, and no outcome after GiveUp.

@@ -6,7 +6,7 @@ package group
 //   - After one loss, a suspect is delivered as usual, because most crashes have other causes.
 //   - After more, it runs beside few other suspects: none at first, and one more for each
 //     suspect whose handler returns.
-//   - In its last delivery, it is the only message of its consumer and the only running suspect.
+//   - In its last delivery, it is the only message of its process and the only running suspect.
 //
 // A message is no longer a suspect when its handler has returned.
 type suspects struct {
@@ -14,7 +14,7 @@ type suspects struct {
 	leased  int
 	alone   *item  // the suspect that is in its last delivery
 	cleared int    // handlers of suspects that have returned since the latest loss
-	emptied uint64 // the consumer that gets no messages until it can run a suspect alone
+	emptied uint64 // the consumer whose process gets no messages until it can run a suspect alone
 }
 
 func isLastDelivery(it *item, r *Request) bool { return it.Deliveries+1 >= r.MaxDeliveries }
@@ -24,7 +24,7 @@ func isLastDelivery(it *item, r *Request) bool { return it.Deliveries+1 >= r.Max
 func (s *State) nextFor(now int64, r *Request) (it *item, reserved bool) {
 	switch x := &s.suspects; {
 	case x.alone != nil:
-		if x.alone.lease.consumer == r.Consumer {
+		if s.sharesProcess(x.alone.lease.consumer, r) {
 			return nil, true
 		}
 	case len(x.ready) == 0:
@@ -33,13 +33,13 @@ func (s *State) nextFor(now int64, r *Request) (it *item, reserved bool) {
 			return x.ready[0], false
 		}
 	case x.leased > 0:
-	case len(s.consumer(r.Consumer).leases) == 0:
+	case !s.processHasLeases(r):
 		return x.ready[0], false
 	default:
-		if c := s.consumers[x.emptied]; c == nil || !c.isPresent(now) || len(c.leases) == 0 {
+		if c := s.consumers[x.emptied]; c == nil || !c.isPresent(now) || c.stuck {
 			x.emptied = r.Consumer
 		}
-		if x.emptied == r.Consumer {
+		if s.sharesProcess(x.emptied, r) {
 			return nil, true
 		}
 	}
@@ -47,6 +47,20 @@ func (s *State) nextFor(now int64, r *Request) (it *item, reserved bool) {
 		return nil, false
 	}
 	return s.ready[0], false
+}
+
+// sharesProcess reports whether a known consumer runs in the process that has sent a request.
+func (s *State) sharesProcess(consumer uint64, r *Request) bool {
+	return consumer == r.Consumer || r.Process != "" && s.consumers[consumer].process == r.Process
+}
+
+func (s *State) processHasLeases(r *Request) bool {
+	for id, c := range s.consumers { // any order: a search
+		if len(c.leases) > 0 && s.sharesProcess(id, r) {
+			return true
+		}
+	}
+	return false
 }
 
 // Reserved reports whether a consumer gets no messages for now, even if some are ready, because

@@ -23,22 +23,44 @@ type cachedBlock struct {
 
 // Get returns an entry that has been synced. The caller must not change its data.
 func (c *Cursor) Get(offset uint64) (Entry, error) {
+	b, err := c.blockOf(offset)
+	if err != nil {
+		return Entry{}, err
+	}
+	b.finished = offset+1 == b.end()
+	return b.entries[offset-b.entries[0].Offset], nil
+}
+
+// Preload reads up to count entries from an offset on, so that Get need not wait for them.
+func (c *Cursor) Preload(offset uint64, count int) {
+	_, end := c.Store.Bounds()
+	end = min(end, offset+uint64(count))
+	for bytes := 0; offset < end && bytes < readAheadBytes; {
+		b, err := c.blockOf(offset)
+		if err != nil {
+			return // Get reports it
+		}
+		offset, bytes = b.end(), bytes+b.bytes
+	}
+}
+
+func (b *cachedBlock) end() uint64 { return b.entries[0].Offset + uint64(len(b.entries)) }
+
+func (c *Cursor) blockOf(offset uint64) (*cachedBlock, error) {
 	for i := len(c.blocks) - 1; i >= 0; i-- {
-		b := &c.blocks[i]
-		if n := offset - b.entries[0].Offset; n < uint64(len(b.entries)) {
-			b.finished = int(n) == len(b.entries)-1
-			return b.entries[n], nil
+		if b := &c.blocks[i]; b.entries[0].Offset <= offset && offset < b.end() {
+			return b, nil
 		}
 	}
 	entries, err := c.Store.readBlocks(offset, 0)
 	if err != nil {
-		return Entry{}, err
+		return nil, err
 	}
 	if len(entries) == 0 {
-		return Entry{}, fmt.Errorf("%w: %s ends before offset %d", ErrCorrupt, c.Store.config.Dir, offset)
+		return nil, fmt.Errorf("%w: %s ends before offset %d", ErrCorrupt, c.Store.config.Dir, offset)
 	}
 	c.add(entries)
-	return c.Get(offset)
+	return &c.blocks[len(c.blocks)-1], nil
 }
 
 func (c *Cursor) add(entries []Entry) {
