@@ -36,11 +36,12 @@ func TestHashesAreFrozen(t *testing.T) {
 	for i, name := range strings.Split("bcdefghijk", "") {
 		c.merge(&entry{name: name, incarnation: uint64(i + 1)})
 	}
-	got := fmt.Sprintf("service %s\ncluster %x\nincarnation %x\ndigest %x\n", config.Service, c.cluster, c.self.incarnation, c.digest)
+	var got strings.Builder
+	fmt.Fprintf(&got, "service %s\ncluster %x\nincarnation %x\ndigest %x\n", config.Service, c.cluster, c.self.incarnation, c.digest)
 	for _, p := range c.subjects() {
-		got += "monitors " + p.name + "\n"
+		fmt.Fprintln(&got, "monitors", p.name)
 	}
-	requireGolden(t, "testdata/release2/hashes.txt", got)
+	requireGolden(t, "testdata/release2/hashes.txt", got.String())
 }
 
 func requireGolden(t *testing.T, path, got string) {

@@ -340,3 +340,36 @@ func (w *world) checkValues() {
 		}
 	}
 }
+
+// In a cluster of this size the census is a sample. A quarter of the members is replaced at a
+// time, and then the network splits nearly in half.
+func TestQuorumOfALargeClusterInARollout(t *testing.T) {
+	const size, step = 33, 8
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
+		w := newWorld(t, seed, size)
+		w.startAndSettle()
+		requireQuorum := func(on func(i int) bool) {
+			for i, n := range w.nodes {
+				require.True(t, !n.up || n.core.hasQuorum() == on(i), "%v: %s sees %d of %d", w.loop.Now(), n.name, n.core.liveMembers(), n.core.agreedSize)
+			}
+		}
+		for old := 1; old < 6*step; old += step {
+			for i := range step {
+				w.start(w.add(fmt.Sprint("new", old+i)))
+				w.crash(old + i)
+			}
+			w.run(10 * time.Second)
+			requireQuorum(func(int) bool { return true })
+		}
+		w.run(35 * time.Second)
+		smaller := map[int]int{}
+		for i := range size / 2 {
+			smaller[len(w.nodes)-1-i] = 1
+		}
+		w.split(smaller)
+		for range 4 {
+			w.run(15 * time.Second)
+			requireQuorum(func(i int) bool { return smaller[i] == 0 })
+		}
+	})
+}

@@ -97,11 +97,12 @@ func ExampleLeases_Every() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 
-	err := leases.Every(ctx, "invoices", time.Hour, func(_ context.Context, slot time.Time, _ lease.Token) error {
+	var job lease.Job = func(_ context.Context, slot time.Time, _ lease.Token) error {
 		fmt.Println("the slot began at minute", slot.Minute())
 		cancel() // ends this example
 		return nil
-	})
+	}
+	err := leases.Every(ctx, "invoices", time.Hour, job)
 	fmt.Println(errors.Is(err, context.Canceled))
 	// Output:
 	// the slot began at minute 0
@@ -164,4 +165,31 @@ func ExampleLeases_Acquire() {
 	// first written
 	// second written
 	// a late write of the first refused: true
+}
+
+// An operator takes a lease from a worker that hangs.
+func ExampleLeases_Revoke() {
+	leases, stop := start()
+	defer stop()
+	ctx := context.Background()
+	held, err := leases.Acquire(ctx, "import/42")
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	defer held.Release()
+
+	var imports []lease.Info
+	if imports, err = leases.List(ctx, "import/"); err != nil {
+		fmt.Println(err)
+		return
+	}
+	for _, l := range imports {
+		revoked, err := leases.Revoke(ctx, l.Name, l.Token)
+		fmt.Println(l.Name, "of", l.Node, revoked, err)
+	}
+	fmt.Println("lost:", leases.Stats().Lost)
+	// Output:
+	// import/42 of worker true <nil>
+	// lost: 1
 }

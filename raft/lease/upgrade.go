@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/parley-go/parley/raft"
 )
@@ -42,7 +43,7 @@ func (m *member) checkMembers(ctx context.Context) error {
 		return err
 	case lowest < formatVersion:
 		m.upgraded = nil
-		return fmt.Errorf("one of %q and the learners runs an older release", members.Voters)
+		return fmt.Errorf("one of %q runs an older release", slices.Concat(members.Voters, members.Learners))
 	}
 	m.upgraded = &members
 	return nil

@@ -232,3 +232,21 @@ func Example_http() {
 	// no answer after 1s
 	// hello world
 }
+
+// Each seed puts the nodes at other distances.
+func ExampleUneven() {
+	test := func(t *testing.T) {
+		sim.Run(t, sim.Config{Seed: 7, Uneven: &sim.Uneven{}}, func(w *sim.World) {
+			for _, name := range []string{"a", "b", "c"} {
+				w.Join(name)
+			}
+			median := func(from, to string) time.Duration { return w.Link(from, to).Faults().Delay(0.5) }
+			fmt.Println("b is as far as c:", median("a", "b") == median("a", "c"))
+			fmt.Println("the way back is as long:", median("a", "b") == median("b", "a"))
+		})
+	}
+	inTest(test)
+	// Output:
+	// b is as far as c: false
+	// the way back is as long: true
+}
