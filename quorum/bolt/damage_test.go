@@ -231,3 +231,14 @@ func FuzzCheckFile(f *testing.F) {
 		}
 	})
 }
+
+func TestAFailedRebuildLeavesTheFile(t *testing.T) {
+	file := flipBranchKeys(golden(t, "release3"), 4)
+	path := writeFile(t, file)
+	require.NoError(t, os.MkdirAll(filepath.Join(path+".rebuild", "in the way"), 0o700))
+	_, err := Open(path, Config{})
+	require.ErrorContains(t, err, "cannot be rebuilt")
+	require.Equal(t, file, readFile(t, path))
+	require.NoError(t, os.RemoveAll(path+".rebuild"))
+	requireEntries(t, open(t, path), goldenEntries())
+}

@@ -145,7 +145,8 @@ func (r *recovery) checkSegmentsBeforeGap() error {
 			}
 			if last := alone.segments[0].last; last > covered {
 				return r.corrupt(segment.Name(r.segments[0].number-1), 0, fmt.Sprintf(
-					"the file is missing, or the later ones belong to another log: %s has entry %d, which no snapshot covers", name, last))
+					"the file is missing, or the later ones belong to another log: %s has entry %d, which no snapshot covers", name, last,
+				))
 			}
 		}
 		removable = append(removable, name)
