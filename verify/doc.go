@@ -2,7 +2,7 @@
 // real processes, in both of its modes: with -mode ap the servers use package quorum,
 // with -mode cp they use package raft.
 //
-// The tests need Linux, redis-cli and redis-benchmark (Debian package redis-tools).
+// The tests need Linux, prlimit, redis-cli and redis-benchmark (Debian package redis-tools).
 //
 //   - cluster_test.go starts, kills, pauses and isolates servers. The servers talk to
 //     each other through the proxies of proxy_test.go, which can block a connection.

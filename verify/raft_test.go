@@ -205,7 +205,7 @@ func TestRaftIsLinearizableUnderFaults(t *testing.T) {
 func (s *server) loseDisk(t *testing.T) {
 	t.Helper()
 	s.kill()
-	require.NoError(t, os.RemoveAll(s.args[slices.Index(s.args, "-data")+1]))
+	require.NoError(t, os.RemoveAll(s.dataDir()))
 }
 
 // Two servers of a new group acknowledge nothing until the third one starts. Then every

@@ -73,8 +73,10 @@ func errorText(err error) string {
 	if err == nil {
 		return ""
 	}
-	return strings.Join(strings.Fields(err.Error()), " ")
+	return oneLine(err.Error())
 }
+
+func oneLine(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 func readMetric(name string) uint64 {
 	sample := []metrics.Sample{{Name: name}}

@@ -182,6 +182,8 @@ func noQuorum(err error) error {
 func (s *quorumStore) info() []section {
 	status, state := s.store.Status(), "recovering"
 	switch {
+	case status.Err != nil && status.Ready:
+		state = "degraded"
 	case status.Err != nil:
 		state = "failed"
 	case status.Ready:
@@ -196,15 +198,20 @@ func (s *quorumStore) info() []section {
 			{"mode", modeAP},
 			{"state", state},
 			{"error", errorText(status.Err)},
+			{"waiting_for", oneLine(status.Waiting)},
+			{"cluster_id", status.Cluster},
 			{"nodes", strings.Join(nodeNames(status.Epoch), ",")},
 			{"epoch", status.Epoch.Number},
 			{"moving_data", status.Changing},
+			{"progress", fmt.Sprintf("%.2f", status.Progress)},
 			{"replicas", s.replicas},
 			{"replicas_that_must_answer", s.replicas/2 + 1},
 		}},
 		{"Replication", []field{
 			{"keys", stats.Keys},
 			{"deleted_keys", stats.Tombstones},
+			{"damaged_keys", stats.Damaged},
+			{"healed", stats.Healed},
 			{"reads", stats.Reads},
 			{"writes", stats.Writes},
 			{"failed", stats.Failed},
