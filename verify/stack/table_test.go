@@ -67,8 +67,15 @@ func fewestInFlight(_ lb.Request, candidates []lb.Candidate) (best int) {
 func TestCallsSurviveOneFaultyBackend(t *testing.T) {
 	protocols := map[string]protocol{"http1": startHTTP1, "http2": startHTTP2, "proxy": startProxy, "grpc": startGRPC}
 	policies := []lb.Policy{
-		lb.LatencyAware{}, lb.RoundRobin{}, lb.Weighted{}, lb.Random{}, lb.LeastConnections{},
-		lb.PowerOfTwo{}, lb.ConsistentHash{}, lb.Maglev{}, lb.PolicyFunc(fewestInFlight),
+		lb.LatencyAware{},
+		lb.RoundRobin{},
+		lb.Weighted{},
+		lb.Random{},
+		lb.LeastConnections{},
+		lb.PowerOfTwo{},
+		lb.ConsistentHash{},
+		lb.Maglev{},
+		lb.PolicyFunc(fewestInFlight),
 	}
 	for name, start := range protocols {
 		for _, policy := range policies {
