@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -99,16 +100,17 @@ func callStream(ctx context.Context, conn *grpc.ClientConn, policy retry.Policy,
 		return err
 	}
 	defer release()
-	got := reply.Value
+	var got strings.Builder
+	got.WriteString(reply.Value)
 	for c.kind == stream {
 		if err := opened.RecvMsg(&reply); err == io.EOF {
 			break
 		} else if err != nil {
 			return err
 		}
-		got += reply.Value
+		got.WriteString(reply.Value)
 	}
-	return checkAnswer(c.kind, got)
+	return checkAnswer(c.kind, got.String())
 }
 
 func grpcHandler(s *service, b *backend) grpc.StreamHandler {
