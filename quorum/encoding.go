@@ -50,12 +50,12 @@ func codeKey(c *codec.Codec, key *string) {
 }
 
 func (v *Version) code(c *codec.Codec) {
-	if normalized := v.normalized(); !c.Decoding {
-		v = &normalized
-	}
 	codec.Bounded(c, &v.Time, maxTime)
 	codec.Int(c, &v.Logical)
-	codec.Int(c, &v.Nonce)
+	nonce := v.normalized().Nonce
+	if codec.Int(c, &nonce); c.Decoding {
+		v.Nonce = nonce
+	}
 	codec.String(c, &v.Node, maxName)
 }
 

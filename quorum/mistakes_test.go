@@ -84,7 +84,7 @@ func TestRealDisksSurviveWrongOnesOfTheSameCluster(t *testing.T) {
 					c.startWith(disks, name)
 					c.wait(2 * time.Second)
 				}
-				t.Log(wrong, names)
+				t.Logf("%s disks for %v", wrong, names)
 				c.requireKeys("a", "v")
 			})
 		}

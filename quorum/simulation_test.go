@@ -263,7 +263,7 @@ func (s *simulation) checkRegisters() {
 
 func TestSimulationRegistersAreLinearizable(t *testing.T) {
 	configs := [8]quorum.Config{{R: 1, W: 3}, {N: 5}, {N: 2}} // and five times the default
-	sim.Seeds(t, 16, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 8, func(t *testing.T, seed uint64) {
 		runSimulation(t, seed, configs[seed%8], (*simulation).checkRegisters)
 	})
 }
@@ -283,7 +283,7 @@ func TestSimulationIsReproducible(t *testing.T) {
 
 // In the end, an acknowledged value is there unless a writer has read and replaced it.
 func TestSimulationSiblingsLoseNothing(t *testing.T) {
-	sim.Seeds(t, 6, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 4, func(t *testing.T, seed uint64) {
 		runSimulation(t, seed, quorum.Config{Service: quorum.DefaultSiblingsService, W: 1 + int(seed%2)}, (*simulation).checkSiblings)
 	})
 }

@@ -58,7 +58,7 @@ func samples(f uint8) []sample {
 		Greeting: core.Greeting{Incarnation: 1, YourIncarnation: 2, Recovered: recovered},
 		Marks:    marks, Expired: 5, Incarnations: []uint64{6}, Sum: 7, Vote: vote,
 		Replaced: true, Gaps: core.Gaps{{From: 8, To: 9}}, Downtime: core.Gap{From: 10, To: 11}, Keys: 12, Percent: 13, Failure: "f",
-		YourDowntimes: []core.Gap{{From: 14, To: 15}},
+		YourDowntimes: []core.Gap{{From: 14, To: 15}}, Intact: true,
 	}
 	ranges := []hashtree.Prefix{{}, {Digits: math.MaxUint64, Depth: hashtree.MaxDepth}}
 	summaries := []hashtree.Summary{{Sums: make([]uint64, hashtree.FanOut)}, {Entries: []hashtree.Entry{{Key: "k", Digest: digestOf("k", record)}}}}

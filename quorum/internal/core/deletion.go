@@ -31,6 +31,9 @@ func (s *State) MustDiscard(peer, key string, t int64) bool {
 	if !s.marks.IsOutdated() || t >= s.marks.Purged || s.MayBeLastCopy(t) {
 		return false
 	}
+	if down := s.peer(peer).absence; down.From <= t && t < down.To {
+		return false // the peer may run with an old disk; if the write was acknowledged, another owner knows more
+	}
 	g := s.view.GroupOf(key)
 	return slices.Contains(g.Names(s.Witnesses(g)), peer)
 }

@@ -25,6 +25,7 @@ func TestWhenAnOutdatedNodeDiscardsARecord(t *testing.T) {
 		"in a gap":                  {func(_ *testNode, r *Report) { r.Gaps = Gaps{{40, 41}} }, false},
 		"an older disk has run":     {func(n *testNode, r *Report) { n.newestAtStart, r.YourDowntimes = 40, []Gap{{30, 45}} }, false},
 		"a newer disk has run":      {func(n *testNode, r *Report) { n.newestAtStart, r.YourDowntimes = 40, []Gap{{41, 45}} }, true},
+		"the peer was down":         {func(_ *testNode, r *Report) { r.Downtime = Gap{30, 45} }, false},
 		"between gaps":              {func(_ *testNode, r *Report) { r.Gaps = Gaps{{0, 40}, {41, 99}} }, true},
 		"in a gap that it knew":     {func(n *testNode, r *Report) { n.gaps, r.Gaps = Gaps{{0, 99}}, Gaps{{0, 99}} }, true},
 		"unknown peer of release 2": {func(_ *testNode, r *Report) { r.OldRelease = true }, false},

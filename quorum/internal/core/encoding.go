@@ -64,6 +64,7 @@ func (r *Report) Code(c *codec.Codec) {
 	r.Gaps.code(c)
 	r.Downtime.code(c)
 	codeGaps(c, &r.YourDowntimes, maxDowntimes)
+	codec.StrictBool(c, &r.Intact)
 	codec.Bounded(c, &r.Keys, math.MaxInt)
 	codec.Bounded(c, &r.Percent, 100)
 	codec.String(c, &r.Failure, MaxFailure)
@@ -143,6 +144,7 @@ func (s *State) Code(c *codec.Codec) {
 		s.unshared.code(c)
 		codeGaps(c, &s.downtimes, maxOwnDowntimes)
 		codec.Bounded(c, &s.newest, MaxTime)
+		codec.StrictBool(c, &s.intact)
 	}
 }
 

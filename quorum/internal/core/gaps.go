@@ -91,7 +91,8 @@ func appendRecent[T comparable](list []T, e T, limit int) []T {
 // noteDowntime remembers a downtime of the peer. If the peer has stored nothing since the
 // previous one, d replaces that one, so a node that restarts in a loop displaces no others.
 func (p *Peer) noteDowntime(d Gap) {
-	if !d.isEmpty() {
+	if !d.isEmpty() && !slices.Contains(p.downtimes, d) {
+		p.absence = d
 		others := slices.DeleteFunc(slices.Clone(p.downtimes), func(old Gap) bool { return old.From == d.From })
 		p.downtimes = appendRecent(others, d, maxDowntimes)
 	}

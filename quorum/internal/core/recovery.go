@@ -87,10 +87,13 @@ func (e RepairFinished) apply(s *State, _ Env) error {
 	}
 	p := s.peer(e.Peer)
 	p.Equal, p.repairs, p.Err = e.Equal, e.Began.repairs, e.Err
+	if e.Equal && s.IsMember() {
+		p.absence = Gap{}
+	}
 	if e.Err == nil {
 		copied := *e.Report
 		if e.Damaged { // the copy is worth as much as one from a peer that has lost data
-			copied.Recovered = [placement.Sides]bool{}
+			copied.Recovered, copied.Intact = [placement.Sides]bool{}, false
 		}
 		p.Copied = &copied
 	}
@@ -126,7 +129,7 @@ func onEitherSide(recovered [placement.Sides]bool) bool {
 
 // beginIncarnation makes the node recover as if it had lost its data.
 func (s *State) beginIncarnation(env Env) {
-	s.incarnation, s.recovered = max(env.Random, 1), [placement.Sides]bool{}
+	s.incarnation, s.recovered, s.intact = max(env.Random, 1), [placement.Sides]bool{}, false
 	s.forgetCleaning()
 	s.forgetCopies()
 }
@@ -164,7 +167,7 @@ func (s *State) hasEnoughOwners(g *placement.Group, owners placement.OwnerSet, n
 // copies describes what a node has copied of the keys of one group.
 type copies struct {
 	enough   bool  // the node counts for the keys
-	complete bool  // it has copied from a recovered owner of every write quorum
+	complete bool  // it has copied from an owner of every write quorum that has lost no data
 	settled  int64 // the highest Marks.Settled of the recovered owners
 }
 
@@ -186,7 +189,11 @@ func (s *State) copiesOf(g *placement.Group, side int) (c copies) {
 			}
 		}
 	}
-	c.complete = recovered.Len() > owners.Len()-s.view.W
+	intact := copied & g.Filter(func(i int, name string) bool {
+		r := s.peer(name).Copied
+		return g.Self.Has(i) && s.intact || r != nil && r.Intact && r.Settled >= s.marks.Purged
+	})
+	c.complete = (recovered | intact).Len() > owners.Len()-s.view.W
 	switch {
 	case s.hasEnoughOwners(g, recovered, s.view.Overlap(owners.Len())):
 		c.enough = true
@@ -243,6 +250,6 @@ func (s *State) updateRecovered(env Env) {
 	if s.lineage.Bound || !s.lineage.has(s.incarnation) { // before the founding, there was nothing to lose
 		s.addGap(lost)
 	}
-	s.recovered, s.lineage.Bound = recovered, true
+	s.recovered, s.intact, s.lineage.Bound = recovered, true, true
 	s.marks.Settled = max(s.marks.Settled, s.marks.Purged, min(settled, s.marks.WriteFloor))
 }

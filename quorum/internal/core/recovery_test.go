@@ -101,3 +101,13 @@ func TestWhenANodeMayCopy(t *testing.T) {
 	require.Equal(t, Marks{WriteFloor: 1, Purged: 5}, n.marks)
 	require.ErrorIs(t, n.CheckCopy(&Report{}), errUnknownIncarnation)
 }
+
+func TestAnOwnerThatHasOnlyMissedAChangeLeavesNoGap(t *testing.T) {
+	for _, intact := range []bool{false, true} {
+		n := newTestNode(t, "a", stable("abc"))
+		n.copyFrom("b", n.report(bothSides, Marks{}))
+		n.copyFrom("c", &Report{Greeting: Greeting{1, 1, noSide}, Intact: intact})
+		require.True(t, n.IsReady())
+		require.Equal(t, intact, len(n.gaps) == 0)
+	}
+}

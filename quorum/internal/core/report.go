@@ -25,6 +25,7 @@ type Report struct {
 	Vote         Vote
 
 	OldRelease    bool // the report had format 2, which lacks the following fields
+	Intact        bool // the sender has every write that it has acknowledged
 	Replaced      bool // the sender has known a later incarnation of the receiver
 	HandedOver    bool // see CleanFinished
 	Gaps          Gaps
@@ -46,7 +47,7 @@ func (s *State) GreetingFor(name string) Greeting {
 // ReportFor returns the answer to the greeting of a peer.
 func (s *State) ReportFor(name string, g Greeting) *Report {
 	r := &Report{
-		Greeting: s.GreetingFor(name), Marks: s.marks, Vote: s.vote,
+		Greeting: s.GreetingFor(name), Marks: s.marks, Vote: s.vote, Intact: s.intact,
 		Replaced:   slices.Contains(s.peer(name).replaced, g.Incarnation),
 		HandedOver: s.handedOver, Gaps: s.gaps, Downtime: s.downtime, YourDowntimes: s.peer(name).downtimes,
 	}

@@ -41,10 +41,10 @@ func (e Started) apply(s *State, env Env) error {
 	if s.Cluster() == 0 && !env.Empty {
 		s.unshared = Gaps{{0, min(env.Newest+1, MaxTime)}} // nothing says which cluster the records are from
 	}
-	s.newestAtStart = env.Newest
+	s.newestAtStart, s.intact = env.Newest, s.intact || onEitherSide(s.recovered)
 	if !saved || e.Restored {
 		s.beginIncarnation(env)
-	} else if onEitherSide(s.recovered) {
+	} else if s.intact {
 		s.downtime = Gap{min(max(env.Newest+1, s.newest+1, s.marks.Purged), MaxTime), e.Now}
 		s.downtimes = appendRecent(s.downtimes, s.downtime, maxOwnDowntimes)
 	}

@@ -22,6 +22,7 @@ type State struct {
 	lineage     Lineage
 	incarnation uint64
 	recovered   [placement.Sides]bool // all keys of that side
+	intact      bool                  // the node has recovered in this incarnation, if only in an earlier epoch
 	marks       Marks
 	vote        Vote
 	peers       []Peer // one for each of view.Members, which may include this node
@@ -54,6 +55,7 @@ type Peer struct {
 	replaced  []uint64 // earlier incarnations, the oldest first
 	format    uint8    // of its last report; 0: unknown
 	downtimes []Gap    // the last ones that it has reported
+	absence   Gap      // the last of them, if the peer may not have copied from this node since
 	lacksKeys bool     // by its last report in the present epoch
 	repairs   uint64   // State.repairs when the last round began
 }
@@ -181,7 +183,8 @@ func (s *State) enter(m placement.Membership) error {
 	for i, name := range v.Members {
 		p := s.peer(name)
 		peers[i] = Peer{
-			Name: name, Incarnation: p.Incarnation, Failures: p.Failures, replaced: p.replaced, format: p.format, downtimes: p.downtimes,
+			Name: name, Incarnation: p.Incarnation, Failures: p.Failures, replaced: p.replaced, format: p.format,
+			downtimes: p.downtimes, absence: p.absence,
 			lacksKeys: p.lacksKeys && v.ID.Epoch == s.view.ID.Epoch,
 		}
 	}
