@@ -2,6 +2,7 @@ package pubsub_test
 
 import (
 	"context"
+	"encoding/json"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -18,18 +19,20 @@ type history struct {
 	t       *testing.T
 	changed chan struct{}
 
-	mu       sync.Mutex
-	messages map[pubsub.Offset]event // the first event of each offset
-	handled  map[pubsub.Offset]bool
-	highest  map[[2]string]pubsub.Offset // by kind and key
-	counts   map[string]int              // by kind
-	wentBack int                         // messages that were handled again after a later one of their key
+	mu           sync.Mutex
+	messages     map[pubsub.Offset]event // the first event of each offset
+	handled      map[pubsub.Offset]bool
+	highest      map[[2]string]pubsub.Offset // by kind and key
+	counts       map[string]int              // by kind
+	acknowledged map[string]int              // by key
+	wentBack     int                         // messages that were handled again after a later one of their key
 }
 
 func newHistory(t *testing.T) *history {
 	return &history{
 		t: t, changed: make(chan struct{}, 1), messages: map[pubsub.Offset]event{},
 		handled: map[pubsub.Offset]bool{}, highest: map[[2]string]pubsub.Offset{}, counts: map[string]int{},
+		acknowledged: map[string]int{},
 	}
 }
 
@@ -53,11 +56,22 @@ func (h *history) add(e event) {
 	if e.kind == handled {
 		h.handled[e.offset] = true
 	}
+	if e.kind == appended {
+		h.acknowledged[e.key]++
+	}
 	h.counts[e.kind]++
 	select {
 	case h.changed <- struct{}{}:
 	default:
 	}
+}
+
+func (h *history) acknowledgedJSON() string {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	data, err := json.Marshal(h.acknowledged)
+	require.NoError(h.t, err)
+	return string(data)
 }
 
 func (h *history) count(kind string) int {
@@ -97,16 +111,22 @@ func drain(t *testing.T, dir string, h *history) {
 func (h *history) check(dir string) (first pubsub.Offset) {
 	t := h.t
 	t.Logf("between the kills: %d acknowledged, %d handled, %d repeated", h.counts[appended], len(h.handled), h.counts[handled]-len(h.handled))
+	damage, err := pubsub.VerifyLog(t.Context(), dir)
+	require.NoError(t, err)
+	require.Empty(t, damage)
 	drain(t, dir, h)
 	broker, err := pubsub.OpenLog(dir, pubsub.LogConfig{})
 	require.NoError(t, err)
 	defer broker.Close()
 
 	first = broker.Topics()[0].First
-	end := first
+	end, ids := first, map[string]bool{}
 	for m, err := range broker.Read(t.Context(), topic, pubsub.Oldest) {
 		require.NoError(t, err)
 		require.Equal(t, end, m.Offset)
+		id := m.Headers["parley.id"]
+		require.False(t, ids[id], "message %q is stored twice", id)
+		ids[id] = id != ""
 		h.add(newEvent(stored, m))
 		end++
 	}

@@ -7,6 +7,7 @@ import (
 	"bufio"
 	"bytes"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"log"
@@ -36,14 +37,14 @@ const (
 )
 
 func TestMain(m *testing.M) {
-	if len(os.Args) == 4 && os.Args[1] == "child" {
-		log.Fatal(runChild(os.Args[2], os.Args[3]))
+	if len(os.Args) == 5 && os.Args[1] == "child" {
+		log.Fatal(runChild(os.Args[2], os.Args[3], os.Args[4]))
 	}
 	goleak.VerifyTestMain(m)
 }
 
 // runChild prints its events, or its address if it is a server. It returns only after an error.
-func runChild(role, dir string) error {
+func runChild(role, dir, acknowledgedJSON string) error {
 	go func() {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		log.Fatal("the test has ended")
@@ -58,7 +59,11 @@ func runChild(role, dir string) error {
 		return err
 	}
 	if role != roleServer {
-		return runLoad(context.Background(), broker, func(e event) { fmt.Println(e.kind, e.offset, e.key, e.id) })
+		var acknowledged map[string]int
+		if err := json.Unmarshal([]byte(acknowledgedJSON), &acknowledged); err != nil {
+			return err
+		}
+		return runLoad(context.Background(), broker, acknowledged, func(e event) { fmt.Println(e.kind, e.offset, e.key, e.id) })
 	}
 	node, err := tcp.Listen("broker", "127.0.0.1:0", tcp.Config{Plaintext: true})
 	if err != nil {
@@ -74,10 +79,10 @@ func runChild(role, dir string) error {
 // runAndKill starts a child and gives its lines to handleLine. It calls wait when the child
 // begins to open the log, and sends SIGKILL when wait returns. The context of wait ends if
 // the child exits or hangs.
-func runAndKill(t *testing.T, role, dir string, handleLine func(string), wait func(context.Context)) {
+func runAndKill(t *testing.T, h *history, role, dir string, handleLine func(string), wait func(context.Context)) {
 	ctx, cancel := context.WithTimeout(t.Context(), timeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, os.Args[0], "child", role, dir)
+	cmd := exec.CommandContext(ctx, os.Args[0], "child", role, dir, h.acknowledgedJSON())
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	_, err := cmd.StdinPipe()
@@ -114,9 +119,9 @@ func killLocal(t *testing.T, role string, kills int) {
 		h.add(e)
 	}
 	for i := range kills {
-		runAndKill(t, role, dir, record, h.waitForRandomPoint)
+		runAndKill(t, h, role, dir, record, h.waitForRandomPoint)
 		if i%4 == 0 { // one more kill, during the recovery
-			runAndKill(t, role, dir, record, func(context.Context) { <-time.After(rand.N(3 * time.Millisecond)) })
+			runAndKill(t, h, role, dir, record, func(context.Context) { <-time.After(rand.N(3 * time.Millisecond)) })
 		}
 	}
 	first := h.check(dir)
@@ -131,25 +136,31 @@ func TestKilledDuringRetention(t *testing.T) { killLocal(t, roleRetention, 50) }
 // The callers and the consumer outlive the server, and have to resume by themselves.
 func TestKilledServer(t *testing.T) {
 	dir, h := t.TempDir(), newHistory(t)
-	var address atomic.Value
-	address.Store("127.0.0.1:1")
-	node, err := tcp.Listen("caller", "127.0.0.1:0", tcp.Config{
-		Plaintext: true, Resolve: func(string) (string, error) { return address.Load().(string), nil },
-	})
-	require.NoError(t, err)
-	defer node.Close()
-	client, err := pubsub.Connect(node, "broker")
-	require.NoError(t, err)
+	client, address := connect(t)
 	var load sync.WaitGroup
-	load.Go(func() { assert.ErrorIs(t, runLoad(context.Background(), client, h.add), pubsub.ErrClosed) })
+	load.Go(func() { assert.ErrorIs(t, runLoad(context.Background(), client, nil, h.add), pubsub.ErrClosed) })
 	stop := func() {
 		assert.NoError(t, client.Close())
 		load.Wait()
 	}
 	defer stop()
 	for range 4 {
-		runAndKill(t, roleServer, dir, func(line string) { address.Store(line) }, h.waitForRandomPoint)
+		runAndKill(t, h, roleServer, dir, func(line string) { address.Store(line) }, h.waitForRandomPoint)
 	}
 	stop()
 	require.EqualValues(t, 1, h.check(dir))
+}
+
+// connect returns a client, and the variable from which it takes the address of the server.
+func connect(t *testing.T) (*pubsub.Client, *atomic.Value) {
+	var address atomic.Value
+	address.Store("127.0.0.1:1")
+	node, err := tcp.Listen("caller", "127.0.0.1:0", tcp.Config{
+		Plaintext: true, Resolve: func(string) (string, error) { return address.Load().(string), nil },
+	})
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = node.Close() })
+	client, err := pubsub.Connect(node, "broker")
+	require.NoError(t, err)
+	return client, &address
 }

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
-	"math/rand/v2"
 	"strings"
 	"time"
 
@@ -33,15 +32,17 @@ type event struct {
 	kind   string
 	offset pubsub.Offset
 	key    string
-	id     uint32 // the checksum of the value, which is random
+	id     uint32 // the checksum of the value, which differs for each message
 }
 
 func newEvent(kind string, m pubsub.Message) event {
 	return event{kind, m.Offset, m.Key, crc32.ChecksumIEEE(m.Value)}
 }
 
-// runLoad appends from 64 goroutines, each with its own key, and consumes.
-func runLoad(ctx context.Context, broker pubsub.Broker, report func(event)) error {
+// runLoad appends from 64 goroutines, each with its own key, and consumes. Each begins with
+// the first of its messages that is not among the acknowledged ones, so it repeats the append that
+// a kill has interrupted.
+func runLoad(ctx context.Context, broker pubsub.Broker, acknowledged map[string]int, report func(event)) error {
 	_, remote := broker.(*pubsub.Client)
 	policy := retry.Policy{
 		Attempts: math.MaxInt, MaxElapsed: timeout, Backoff: retry.Constant(10 * time.Millisecond),
@@ -50,10 +51,12 @@ func runLoad(ctx context.Context, broker pubsub.Broker, report func(event)) erro
 	running, ctx := errgroup.WithContext(ctx)
 	for caller := range callers {
 		running.Go(func() (err error) {
-			for {
-				m := pubsub.Message{Key: fmt.Sprint("caller-", caller), Value: []byte(strings.Repeat(fmt.Sprint(rand.Uint64()), 1+rand.N(30)))}
+			key := fmt.Sprint("caller-", caller)
+			for number := acknowledged[key]; ; number++ {
+				id := fmt.Sprint(key, "/", number)
+				m := pubsub.Message{Key: key, Value: []byte(strings.Repeat(id, 1+(caller+7*number)%40))}
 				m.Offset, err = retry.Do(ctx, policy, func(ctx context.Context) (pubsub.Offset, error) {
-					return broker.Append(ctx, topic, m.Key, m.Value)
+					return broker.Append(ctx, topic, m.Key, m.Value, pubsub.ID(id))
 				})
 				if err != nil {
 					return err
