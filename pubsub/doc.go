@@ -26,7 +26,8 @@
 //   - [Serve] and [Connect] to use a Log from other processes.
 //   - Package pubsub/jetstream if messages must survive the loss of a machine.
 //
-// The last three are a [Broker], so code that takes that interface works with each.
+// The last three are a [Broker], so code that takes that interface works with each. They are
+// also an [Admin]. docs/queues.md explains how to operate them.
 //
 // # Groups
 //
@@ -35,19 +36,20 @@
 // are no partitions to plan or rebalance.
 //
 // Messages with the same key are handled one at a time and in order, also across retries and
-// crashes. A failing message delays only its own key, unless the messages behind it fill
-// Group.Window. After Group.MaxDeliveries it becomes a [DeadLetter], and its key continues. A
-// message is settled when its handler has returned nil or it has become a dead letter.
-// [Status] says why a group makes no progress.
+// crashes. A slow or failing message delays only its own key. After Group.MaxDeliveries it
+// becomes a [DeadLetter], and its key continues. Rejections by a breaker do not count, and neither
+// does [Postpone]. A message is settled when its handler has returned nil or it has become a dead
+// letter. [Status] says why a group makes no progress.
 //
 // # What to know
 //
 // Delivery is at least once. After a crash between the work and its acknowledgement, the
-// message is delivered again. Make handlers idempotent, for example with Message.Offset.
+// message is delivered again. Make handlers idempotent, for example with Message.Offset. Give a
+// message an [ID] to make Append safe to repeat, and [DeliverAt] to delay it.
 //
 // Throughput comes from concurrency. Each Append and each delivery waits for a sync of the
-// disk, and concurrent ones share it. Append from several goroutines, and raise
-// Group.Concurrent.
+// disk, and concurrent ones share it. Append from several goroutines or use [BatchAppender], and
+// raise Group.Concurrent.
 //
 // A Log keeps all messages unless you set LogConfig.MaxBytes or MaxAge. Even then it keeps those
 // that a group has not settled, so delete the groups that you no longer use.
