@@ -31,6 +31,9 @@ func Serve(t transport.Transport, log *Log) (stop func(), err error) {
 		ctx, release := withCancelFrom(ctx, serving)
 		defer release()
 		r, err := log.handleRemote(ctx, from, data)
+		if r.page != nil {
+			defer log.pages.Put(r.page)
+		}
 		if errors.Is(err, ErrClosed) || errors.Is(err, context.Canceled) {
 			err = fmt.Errorf("%w: node %q has stopped serving its log", transport.ErrUnreachable, t.Local())
 		}

@@ -116,11 +116,16 @@ func (t *topic) read(ctx context.Context, q *request) (r response, err error) {
 			}
 		}
 	}
+	var buffer []byte
+	if q.lease.Remote {
+		r.page = t.log.pages.Get().(*page)
+		buffer = r.page[:]
+	}
 	for {
 		if r.offset, err = t.resolve(q.from); err != nil {
 			return r, err
 		}
-		r.entries, err = t.messages.Read(r.offset)
+		r.entries, err = t.messages.Read(r.offset, buffer)
 		if errors.Is(err, ErrDeleted) && q.from.offset == 0 {
 			continue // retention has just deleted the message, so resolve the position again
 		}

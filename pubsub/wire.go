@@ -108,6 +108,7 @@ type response struct {
 	end     uint64        // the offset after the last message or dead letter
 	entries []store.Entry // messages or dead letters
 	status  *Status
+	page    *page // has the data of entries; Serve returns it to Log.pages
 
 	// opLease
 	grants []grant // for each entry
@@ -119,6 +120,9 @@ type response struct {
 	count   int  // of the removed dead letters
 	more    bool // there is another page of topics, or of dead letters to remove
 }
+
+// A page is a buffer for the messages that a remote reader gets in one response.
+type page [pageBytes]byte
 
 // A grant describes the delivery of a leased message.
 type grant struct {

@@ -155,10 +155,15 @@ func (l parleyLog) replay(messages int) error {
 }
 
 func (l parleyLog) consume(group string, messages, concurrent int) error {
+	return l.consumeWith(group, messages, concurrent, func(pubsub.Message) {})
+}
+
+func (l parleyLog) consumeWith(group string, messages, concurrent int, work func(pubsub.Message)) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var count atomic.Int64
-	err := l.Consume(ctx, topic, pubsub.Group{Name: group, Concurrent: concurrent}, func(context.Context, pubsub.Message) error {
+	err := l.Consume(ctx, topic, pubsub.Group{Name: group, Concurrent: concurrent}, func(_ context.Context, m pubsub.Message) error {
+		work(m)
 		if count.Add(1) == int64(messages) {
 			cancel()
 		}

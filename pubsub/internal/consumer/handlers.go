@@ -81,6 +81,7 @@ func (c *consumer[M]) startHandlers(ctx context.Context, q *Request, deliveries 
 		c.expire(ctx, b)
 	})
 	c.mu.Unlock()
+	c.starting.Add(int64(len(jobs)))
 	for _, job := range jobs {
 		c.start(job)
 	}
@@ -135,6 +136,7 @@ func (c *consumer[M]) endRuns(runs []*run, reason string) {
 var errGoexit = errors.New("the handler called runtime.Goexit")
 
 func (c *consumer[M]) runHandler(ctx context.Context, r *run, d *Delivery[M]) {
+	c.starting.Add(-1)
 	err := errGoexit
 	defer func() {
 		if p := recover(); p != nil {

@@ -52,7 +52,7 @@ func (c *Cursor) blockOf(offset uint64) (*cachedBlock, error) {
 			return b, nil
 		}
 	}
-	entries, err := c.Store.readBlocks(offset, 0)
+	entries, err := c.Store.readBlocks(offset, 0, nil)
 	if err != nil {
 		return nil, err
 	}

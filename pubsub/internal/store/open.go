@@ -156,6 +156,11 @@ func (s *Store) addFile(f *file) {
 
 // readFile returns the bytes between two positions, or fewer if the file ends before.
 func (s *Store) readFile(number uint64, from, to int64) ([]byte, error) {
+	return s.readFileInto(nil, number, from, to)
+}
+
+// readFileInto is like readFile, but uses a buffer if that is large enough.
+func (s *Store) readFileInto(buffer []byte, number uint64, from, to int64) ([]byte, error) {
 	f, err := s.config.FS.Open(s.path(number))
 	if err != nil {
 		return nil, err
@@ -165,6 +170,7 @@ func (s *Store) readFile(number uint64, from, to int64) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	data := make([]byte, max(min(to, size)-from, 0))
+	length := int(max(min(to, size)-from, 0))
+	data := slices.Grow(buffer[:0], length)[:length]
 	return data, disk.ReadFull(f, data, from)
 }

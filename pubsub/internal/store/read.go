@@ -13,9 +13,9 @@ import (
 const readAheadBytes = 200 << 10
 
 // Read returns the entry with this offset and some that follow it, or none if the entry does
-// not exist yet. The caller may keep and change them.
-func (s *Store) Read(offset uint64) ([]Entry, error) {
-	entries, err := s.readBlocks(offset, readAheadBytes)
+// not exist yet. The caller may keep and change them. Their data is in buffer if it fits.
+func (s *Store) Read(offset uint64, buffer []byte) ([]Entry, error) {
+	entries, err := s.readBlocks(offset, readAheadBytes, buffer)
 	if len(entries) == 0 {
 		return nil, err
 	}
@@ -24,7 +24,7 @@ func (s *Store) Read(offset uint64) ([]Entry, error) {
 
 // readBlocks returns the entries of the block that has this offset, and of the blocks that begin
 // less than readAhead bytes after it. It stops at damage after the offset.
-func (s *Store) readBlocks(offset uint64, readAhead int64) ([]Entry, error) {
+func (s *Store) readBlocks(offset uint64, readAhead int64, buffer []byte) ([]Entry, error) {
 	if _, end := s.Bounds(); offset >= end {
 		return nil, nil
 	}
@@ -36,11 +36,11 @@ func (s *Store) readBlocks(offset uint64, readAhead int64) ([]Entry, error) {
 	if err != nil {
 		return nil, s.preferErrDeleted(err, offset)
 	}
-	entries, err := s.readIndexed(f, x, offset, readAhead)
+	entries, err := s.readIndexed(f, x, offset, readAhead, buffer)
 	if errors.Is(err, errNewDamage) {
 		var c *scan
 		if c, err = s.scan(f, s.fileAfter(f), nil); err == nil {
-			entries, err = s.readIndexed(f, c.index, offset, 0)
+			entries, err = s.readIndexed(f, c.index, offset, 0, nil)
 			entries = slices.DeleteFunc(entries, func(e Entry) bool { return e.Offset >= x.next }) // not synced
 		}
 	}
@@ -52,7 +52,7 @@ func (s *Store) readBlocks(offset uint64, readAhead int64) ([]Entry, error) {
 
 var errNewDamage = errors.New("the file has changed since it was indexed")
 
-func (s *Store) readIndexed(f *file, x *index, offset uint64, readAhead int64) ([]Entry, error) {
+func (s *Store) readIndexed(f *file, x *index, offset uint64, readAhead int64, buffer []byte) ([]Entry, error) {
 	if offset >= x.next {
 		_, next := s.Bounds()
 		if following := s.fileAfter(f); following != nil {
@@ -69,7 +69,7 @@ func (s *Store) readIndexed(f *file, x *index, offset uint64, readAhead int64) (
 		i++
 	}
 	to := x.blockOrEnd(i)
-	data, err := s.readFile(f.number, from.position, to.position)
+	data, err := s.readFileInto(buffer, f.number, from.position, to.position)
 	if err != nil {
 		return nil, err
 	}
@@ -173,7 +173,7 @@ func (s *Store) searchOnce(time int64) (uint64, error) {
 		return f.first, nil
 	}
 	offset := x.blocks[i-1].offset
-	entries, err := s.readBlocks(offset, 0)
+	entries, err := s.readBlocks(offset, 0, nil)
 	if errors.Is(err, ErrCorrupt) {
 		return offset, nil // the damaged entry may have any time, so a reader must learn of it
 	}
