@@ -99,7 +99,8 @@ func ExampleRepairLog() {
 	file := filepath.Join(dir, "orders.messages", "0000000000000001.wal")
 	_ = os.WriteFile(file, bytes.ReplaceAll(must(os.ReadFile(file)), []byte("second"), []byte("broken")), 0o600)
 
-	for _, d := range must(pubsub.RepairLog(ctx, dir)) {
+	var d pubsub.Damage
+	for _, d = range must(pubsub.RepairLog(ctx, dir)) {
 		fmt.Printf("lost %d from offset %d, kept %s\n", d.Next-d.First, d.First, filepath.Base(d.Copy))
 	}
 	// Output: lost 1 from offset 2, kept 0000000000000001.wal.damaged-1

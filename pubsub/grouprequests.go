@@ -2,6 +2,7 @@ package pubsub
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -104,6 +105,9 @@ func (g *storedGroup) grant(now, wallClock int64, q *request, r *response) error
 				return nil
 			}
 			size, err := g.extendWindow(wallClock)
+			if errors.Is(err, ErrCorrupt) && g.state.HasLeases() {
+				return nil // finish the messages before the damage first
+			}
 			if scanned += size; size == 0 {
 				return r.errorIfEmpty(err)
 			}

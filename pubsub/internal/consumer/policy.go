@@ -23,8 +23,8 @@ const minWait = 10 * time.Millisecond
 
 // A Policy decides what becomes of a message whose handler has failed.
 type Policy struct {
-	MaxDeliveries int
-	Backoff       retry.Backoff
+	MaxDeliveries int           // the delivery after which it becomes a dead letter
+	Backoff       retry.Backoff // the wait after the others
 }
 
 // Postpone marks an error as a deliberate wait.
