@@ -5,13 +5,26 @@ import (
 	"log/slog"
 )
 
-// A saver gives batches to the Storage, one at a time. It has a goroutine while there is
-// something to save. Everything that arrives while a batch is being saved goes into the
-// next one. Node.mu guards all fields.
+// A saver gives batches to the Storage, one at a time. Everything that arrives while a batch
+// is being saved goes into the next one. Without work, its goroutine waits until the next tick
+// and then ends, because a new goroutine for each batch would have to grow its stack. Node.mu
+// guards all fields.
 type saver struct {
 	run       func() // Node.runSaver, stored so that starting it does not allocate
 	running   bool
-	compactTo uint64 // Storage.Compact is to be called with this index; 0: no call
+	parked    bool      // the goroutine waits for wake
+	wake      chan bool // true: there is work; false: end
+	compactTo uint64    // Storage.Compact is to be called with this index; 0: no call
+}
+
+// unpark lets a waiting goroutine work or end, and reports whether there was one.
+func (s *saver) unpark(work bool) bool {
+	if !s.parked {
+		return false
+	}
+	s.parked = false
+	s.wake <- work
+	return true
 }
 
 // startSaver starts the goroutine if there is something to save. The caller holds mu.
@@ -19,8 +32,10 @@ func (n *Node) startSaver() {
 	s := &n.saver
 	if !s.running && (n.core.HasBatch() || s.compactTo > 0) {
 		s.running = true
-		n.workers.Add(1)
-		go s.run()
+		if !s.unpark(true) {
+			n.workers.Add(1)
+			go s.run()
+		}
 	}
 }
 
@@ -33,9 +48,10 @@ func (n *Node) runSaver() {
 			n.failAfterGoexit("the storage")
 		}
 	}()
+	wake := make(chan bool, 1)
 	for {
-		batch, hasBatch, compactTo := n.nextToSave()
-		if !hasBatch && compactTo == 0 {
+		batch, hasBatch, compactTo := n.nextToSave(wake)
+		if !hasBatch && compactTo == 0 && !<-wake {
 			returned = true
 			return
 		}
@@ -49,13 +65,16 @@ func (n *Node) runSaver() {
 }
 
 // nextToSave returns the arguments for the next calls of Save and Compact. If there are
-// none, the goroutine has to end.
-func (n *Node) nextToSave() (batch Batch, hasBatch bool, compactTo uint64) {
+// none, the goroutine has to wait for wake.
+func (n *Node) nextToSave(wake chan bool) (batch Batch, hasBatch bool, compactTo uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := &n.saver
 	if n.closed || n.failure != nil || !n.core.HasBatch() && s.compactTo == 0 {
-		s.running = false
+		s.running, s.parked, s.wake = false, true, wake
+		if n.checkRunning() != nil {
+			s.unpark(false)
+		}
 		return Batch{}, false, 0
 	}
 	compactTo, s.compactTo = s.compactTo, 0
