@@ -9,7 +9,6 @@ import (
 
 	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/raft/core"
-	"github.com/parley-go/parley/raft/internal/codec"
 )
 
 // Barrier waits until this node has applied everything that was committed when Barrier
@@ -59,21 +58,7 @@ func (n *Node) readIndex(ctx context.Context, timeouts int) (index, term uint64,
 		return 0, 0, errLeaderChanged
 	}
 	n.addOne(&n.stats.Forwarded)
-	// The first timeout is short, because it does no harm to ask again.
-	response, err := leader.call(ctx, &request{op: opRead}, longerTimeout(n.config.Election, timeouts), leader.replaced)
-	if err != nil {
-		return 0, 0, err
-	}
-	r := codec.Reader{Rest: response}
-	index, term = r.Uvarint(), r.Uvarint()
-	commit := r.Uvarint()
-	if r.Err != nil || len(r.Rest) > 0 {
-		return 0, 0, fmt.Errorf("%w: read index from %s", errMalformed, leader.node)
-	}
-	now := n.lock()
-	n.core.LearnCommit(now, term, commit) // earlier than with the next heartbeat
-	n.flushAndUnlock(now, nil)
-	return index, term, nil
+	return leader.reads.readIndex(ctx, n, leader, timeouts)
 }
 
 // commitIndexInTerm returns the commit index if this node is the leader of the term, and

@@ -24,6 +24,8 @@ type leaderLink struct {
 	replaced, gone       chan struct{}
 	setReplaced, setGone func()
 
+	reads forwardedReads // only of a Node
+
 	mu        sync.Mutex
 	slow      int // requests that need the watch
 	stopWatch func()

@@ -78,3 +78,35 @@ func TestWaitsEndWithTheirReason(t *testing.T) {
 		}
 	})
 }
+
+func TestReadsOnAFollowerShareRequests(t *testing.T) {
+	runLoaded(t, tenMillisecondRTT, func(t *testing.T, g *loadedGroup) {
+		g.startGroup()
+		leader, follower := g.nodes[g.leader()].node, g.nodes[g.follower()]
+		before, errs := leader.Stats().Requests, make(chan error)
+		for i := range 100 {
+			if i == 1 { // sends the shared request, and gives up
+				g.callers.Go(func() { _ = follower.node.Barrier(g.within(2 * time.Millisecond)) })
+				g.Wait()
+			}
+			go func() { errs <- follower.node.Barrier(g.ctx) }()
+			g.Wait()
+		}
+		for range 100 {
+			require.NoError(t, <-errs)
+		}
+		require.LessOrEqual(t, leader.Stats().Requests-before, uint64(4))
+
+		// repeat checks that no read gets the answer to an earlier request.
+		g.Link(g.leader(), g.follower()).Set(sim.Faults{Delay: sim.Constant(50 * time.Millisecond)})
+		g.repeat(3*time.Millisecond, 1, leader.Propose)
+		g.repeat(410*time.Microsecond, 0, func(ctx context.Context, _ []byte) ([]byte, error) {
+			if err := follower.node.Barrier(ctx); err != nil {
+				return nil, err
+			}
+			return follower.Query(ctx, nil)
+		})
+		time.Sleep(300 * time.Millisecond)
+		g.requireNoFailureSince(0)
+	})
+}
