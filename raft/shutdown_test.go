@@ -114,3 +114,16 @@ func TestWorkThatIsSlowEverywhereSucceedsAndKeepsTheLeader(t *testing.T) {
 		require.Equal(t, term, g.nodes["a"].node.Status().Term)
 	})
 }
+
+func TestPlannedPromotionUnderLoadFailsNoCommand(t *testing.T) {
+	runLoaded(t, tenMillisecondRTT, func(t *testing.T, g *loadedGroup) {
+		g.config.Voters, g.config.Learners = abc[:1], abc[1:]
+		g.startGroup()
+		g.repeat(3*time.Millisecond, 1, g.client.Propose)
+		time.Sleep(100 * time.Millisecond)
+		require.NoError(t, g.nodes["a"].node.Reconfigure(g.ctx, raft.Membership{Voters: []string{"b"}, Learners: []string{"a", "c"}}))
+		g.requireWrites(raft.DefaultElection / 2)
+		time.Sleep(200 * time.Millisecond)
+		g.requireNoFailureSince(0)
+	})
+}

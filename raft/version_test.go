@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/mem"
 )
@@ -21,6 +22,21 @@ func TestFieldsOfRelease3AreFrozen(t *testing.T) {
 	fmt.Fprintf(&got, "flags: stalled %d, stopping %d\n", reportStalled, reportStopping)
 	fmt.Fprintf(&got, "refusal: %x\n", appendResponse(nil, nil, &remoteError{wrapped: []error{ErrRefused}}))
 	requireGolden(t, "testdata/release3/fields.txt", got.String())
+}
+
+// A group that continues a log without a registry marks its pre-votes and its id.
+func TestMarkOfAnAdoptedLogIsFrozen(t *testing.T) {
+	config := core.Config{ID: "a", Disk: 1, Voters: []string{"a", "b"}, Heartbeat: 1, Election: 10}
+	c, err := core.New(config, State{Hard: HardState{Term: 1}, Entries: []Entry{{Index: 1, Term: 1}}}, 0)
+	require.NoError(t, err)
+	c.Tick(c.NextTick())
+	preVote := appendMessage(nil, "", &c.Messages[0])
+	for _, kind := range []core.MessageKind{core.MsgPreVoteReply, core.MsgVoteReply} {
+		c.Step(0, &core.Message{Kind: kind, From: "b", Disk: 2, Term: 2})
+		c.NextBatch()
+		c.Saved(0)
+	}
+	requireGolden(t, "testdata/release3/adopted.txt", fmt.Sprintf("pre-vote: %x\nregistry: %x\n", preVote, c.Entries(2, 2, 0)[0].Data))
 }
 
 func FuzzReport(f *testing.F) {

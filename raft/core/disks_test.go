@@ -211,3 +211,9 @@ func FuzzRegistry(f *testing.F) {
 		require.Equal(t, r, same)
 	})
 }
+
+func TestSnapshotOfAnotherGroupIsNotInstalled(t *testing.T) {
+	s := newTestNode(t, 5, 1, 2)
+	require.False(t, s.BeginInstall(s.now, SnapshotInfo{Index: 9, Term: 5, Registry: Registry{Group: s.group + 1}}))
+	require.True(t, s.BeginInstall(s.now, SnapshotInfo{Index: 9, Term: 5, Registry: Registry{Group: s.group}}))
+}

@@ -1,0 +1,21 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestPreCandidateYieldsOnceAfterASplitVote(t *testing.T) {
+	s := newTestNode(t, 5, 1, 2)
+	s.receive(Message{Kind: MsgVote, From: "c", Term: 6, Index: 2, LogTerm: 2})
+	roleAfterPreVote := func(last uint64) Role {
+		s.now = s.NextTick()
+		s.Tick(s.now)
+		s.receive(Message{Kind: MsgPreVote, From: "b", Term: 7, Index: last, LogTerm: 2})
+		return s.Role()
+	}
+	require.Equal(t, PreCandidate, roleAfterPreVote(2), "the same log and a higher name")
+	require.Equal(t, Follower, roleAfterPreVote(3))
+	require.Equal(t, PreCandidate, roleAfterPreVote(3), "b has had its chance")
+}
