@@ -65,8 +65,8 @@ func TestAnswerWithoutWorkDoesNotUseUpTheKey(t *testing.T) {
 
 func TestRequestFollowsRedirectsWithItsKey(t *testing.T) {
 	mux := http.NewServeMux()
-	mux.Handle("/v1", http.RedirectHandler("/v2", 308))
-	mux.Handle("/v2", http.RedirectHandler("/orders", 307))
+	mux.Handle("/v1", http.RedirectHandler("/v2", http.StatusPermanentRedirect))
+	mux.Handle("/v2", http.RedirectHandler("/orders", http.StatusTemporaryRedirect))
 	mux.Handle("/orders", &shop{})
 	d := deduplicate(t, mux, retry.DeduplicateConfig{})
 	for range 2 { // a retry begins with the first URL again
