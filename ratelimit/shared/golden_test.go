@@ -13,17 +13,17 @@ func TestGoldenMessages(t *testing.T) {
 	var decoded request
 	require.NoError(t, decoded.decode(q.append(nil)))
 	require.Equal(t, q, decoded)
-	got := fmt.Sprintf("request %x\n", q.append(nil))
+	got := fmt.Appendf(nil, "request %x\n", q.append(nil))
 	for _, s := range []status{statusGranted, statusNotOwner, statusNotReady, statusFull, statusStale} {
 		p := response{status: s, kept: 6, granted: 200, remaining: 8, retryAfter: 1 << 40, leaseFor: 9}
 		var decoded response
 		require.NoError(t, decoded.decode(p.append(nil)))
 		require.Equal(t, p, decoded)
-		got += fmt.Sprintf("response %x\n", p.append(nil))
+		got = fmt.Appendf(got, "response %x\n", p.append(nil))
 	}
 	want, err := os.ReadFile("testdata/release1/messages.txt")
 	require.NoError(t, err)
-	require.Equal(t, string(want), got)
+	require.Equal(t, string(want), string(got))
 }
 
 func TestNewerMessageAsksForAnUpgrade(t *testing.T) {

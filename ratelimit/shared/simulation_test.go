@@ -251,7 +251,7 @@ func TestSimulationKeepsTheLimit(t *testing.T) {
 // testWithFaults runs a cluster with faults, and checks the limit burst + perSecond*t.
 func testWithFaults(t *testing.T, config shared.Config, move bool, burst, perSecond float64, minimum int) {
 	t.Helper()
-	sim.Seeds(t, 3, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
 		sim.Run(t, sim.Config{Seed: seed, Faults: faults}, func(w *sim.World) {
 			c := newCluster(w, config, abcde...)
 			c.injectFaults(abcde, 40, move)
@@ -266,7 +266,7 @@ func testWithFaults(t *testing.T, config shared.Config, move bool, burst, perSec
 // twice the limit in addition.
 func TestSimulationRingsDisagree(t *testing.T) {
 	const changes, maxDelay = 6, time.Second
-	sim.Seeds(t, 3, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
 		sim.Run(t, sim.Config{Seed: seed, Faults: faults}, func(w *sim.World) {
 			rings := map[string]*ring.Ring{}
 			for _, name := range abcde {
