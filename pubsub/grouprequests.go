@@ -105,7 +105,7 @@ func (g *storedGroup) grant(now, wallClock int64, q *request, r *response) error
 				return nil
 			}
 			size, err := g.extendWindow(wallClock)
-			if errors.Is(err, ErrCorrupt) && g.state.HasLeases() {
+			if errors.Is(err, ErrCorrupt) && g.state.AnyLeased() {
 				return nil // finish the messages before the damage first
 			}
 			if scanned += size; size == 0 {

@@ -163,8 +163,8 @@ func (s *State) Losses() []Message {
 	return losses
 }
 
-// HasLeases reports whether any message is leased.
-func (s *State) HasLeases() bool { return s.inPhase[leased] > 0 }
+// AnyLeased reports whether any message is leased.
+func (s *State) AnyLeased() bool { return s.inPhase[leased] > 0 }
 
 // IsLatest reports whether the consumer may still wait for the response to this request.
 func (s *State) IsLatest(r *Request) bool {
