@@ -140,11 +140,14 @@ func (o *owner) finish(err error) {
 			t.answer(&response{err: err})
 		}
 	}
+	orderly := errors.Is(err, errNotOwner) && o.broker.conn.IsConnected()
 	for _, s := range o.subscriptions {
-		// Draining answers the requests that are on their way. It would block without a connection.
-		if !errors.Is(err, errNotOwner) || !o.broker.conn.IsConnected() || s.Drain() != nil {
+		if !orderly || s.Drain() != nil { // draining answers the requests that are on their way
 			unsubscribe(s)
 		}
+	}
+	if orderly && o.progress != nil {
+		_ = o.broker.conn.FlushTimeout(minPingTimeout) // the process may exit next
 	}
 	o.progress, o.tasks = nil, nil
 	close(o.done)

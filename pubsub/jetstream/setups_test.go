@@ -148,8 +148,13 @@ func TestMessagesOfPlainProducers(t *testing.T) {
 func TestPlainConsumersGetHeadersButNoInstructions(t *testing.T) {
 	broker, operator := setUp(t, jetstream.Config{})
 	headers := []pubsub.Header{
-		{Name: "traceparent", Value: "00-ab"}, {Name: "Nats-Expected-Stream", Value: "x"}, {Name: "Status", Value: "404"},
-		{Name: "lines", Value: "a\r\nb: c"}, {Name: "Parley", Value: "key=x"}, {Name: "Nats-Msg-Id", Value: "x"}, pubsub.ID("order 1"),
+		{Name: "traceparent", Value: "00-ab"},
+		{Name: "Nats-Expected-Stream", Value: "x"},
+		{Name: "Status", Value: "404"},
+		{Name: "lines", Value: "a\r\nb: c"},
+		{Name: "Parley", Value: "key=x"},
+		{Name: "Nats-Msg-Id", Value: "x"},
+		pubsub.ID("order 1"),
 	}
 	for range 10 {
 		require.EqualValues(t, 1, must(broker.Append(t.Context(), "orders", "Nats-Msg-Id", nil, headers...)))
