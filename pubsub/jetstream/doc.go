@@ -14,7 +14,7 @@
 //
 // # Settings of the servers
 //
-// The package needs nats-server 2.10 or later. Use these settings:
+// The package needs nats-server 2.10 or later, and is tested from 2.10.27 on. Use these settings:
 //
 //	jetstream { sync_interval: always }
 //	max_payload: 2MB

@@ -27,6 +27,7 @@ var errOwnerSilent = fmt.Errorf("%w: the owner of the group does not answer", Er
 // member takes over, until its last user has left.
 type member struct {
 	*storedGroup
+	process    string // random; one crash ends all consumers of a member
 	inbox      *inbox
 	lastLogger atomic.Pointer[slog.Logger] // of the latest consumer
 	users      int                         // guarded by Broker.mu
@@ -44,8 +45,9 @@ func (g *storedGroup) join() *member {
 	defer b.mu.Unlock()
 	m := b.members[g.id]
 	if m == nil {
+		process := rand.Text()[:16]
 		// The owner need not be allowed to publish to the inboxes of other NATS users.
-		m = &member{storedGroup: g, inbox: b.newInbox(g.wakeSubject("reply", rand.Text()[:16])), electing: make(chan struct{}, 1)}
+		m = &member{storedGroup: g, process: process, inbox: b.newInbox(g.wakeSubject("reply", process)), electing: make(chan struct{}, 1)}
 		m.lastLogger.Store(slog.New(slog.DiscardHandler))
 		b.members[g.id] = m
 	}

@@ -27,7 +27,7 @@ func samples() (full, empty []encodable) {
 		&change{record: []byte("record"), reached: mark{offset: 2, time: 3}, leaseEnds: []leaseEnd{{consumer: 4, time: 5}}},
 		&frame{index: 2, count: 3, data: []byte("data")},
 		&request{op: opLease, from: 3, end: 4, room: 5, window: 6, wait: 7, lease: group.Request{
-			Consumer: 8, Number: 9, Leave: true, Keep: 10, Lease: 11, MaxDeliveries: 12,
+			Consumer: 8, Number: 9, Leave: true, Keep: 10, Lease: 11, MaxDeliveries: 12, Process: "p",
 			Reports: []group.Report{{LeaseID: group.LeaseID{Offset: 13, Request: 14}, Outcome: group.Retry, Delay: 15, Reason: "reason"}},
 		}},
 		&response{
