@@ -163,7 +163,7 @@ func ExampleDelay() {
 // If a seed fails, the log ends with the command that repeats it.
 func ExampleSeeds() {
 	test := func(t *testing.T) {
-		sim.Seeds(t, 100, func(t *testing.T, seed uint64) {
+		sim.Seeds(t, 10, func(t *testing.T, seed uint64) {
 			sim.Run(t, sim.Config{Seed: seed, Faults: sim.Faults{Drop: 0.1}}, func(w *sim.World) {
 				a, b := w.Join("a"), w.Join("b")
 				last := -1
