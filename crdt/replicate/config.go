@@ -1,0 +1,107 @@
+package replicate
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+
+	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/internal/validate"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport"
+)
+
+// MaxName is the longest name of a value, in bytes. The shortest has 1 byte.
+const MaxName = 255
+
+const (
+	maxPeers = 256
+	// idBits is the size of the random ID of a writer. It is part of most deltas.
+	idBits = 46
+)
+
+var (
+	// ErrInvalid reports an invalid field of Config or an invalid argument.
+	ErrInvalid = errors.New("replicate: invalid")
+	// ErrNotFound reports that a value was never updated, or was deleted, as far as this node knows.
+	ErrNotFound = errors.New("replicate: not found")
+	// ErrTooLarge reports that a change would exceed Config.MaxValues or Config.MaxValueBytes.
+	ErrTooLarge = errors.New("replicate: too large")
+	// ErrClosed reports that the Store was closed, or has stopped because its Storage failed. It
+	// comes with the error of the Storage then.
+	ErrClosed = errors.New("replicate: closed")
+)
+
+// A Config configures a Store. Transport and Service are required.
+type Config struct {
+	// Transport connects the nodes. Close it after the Store.
+	Transport transport.Transport
+	// Service is the name of the Store, such as "carts": 1 to 100 bytes. It is the same on all
+	// nodes, and differs from all other services of the Transport.
+	Service string
+	// Cluster names the cluster, in at most 100 bytes. Nodes and storages of another cluster are
+	// refused. Set it if addresses can pass from one cluster to another.
+	Cluster string
+	// Peers has the names of at most 256 nodes, and may include this one. Peers must list each
+	// other. Leave it empty if SetPeers provides the names.
+	Peers []string
+
+	// Storage saves the values, usually in a directory of package raft/wal. Each Store needs its
+	// own. Close it after the Store. By default, a node starts empty and copies from its peers.
+	Storage raft.Storage
+	// Restored must be set for the first start from a backup of the Storage. The node then takes a
+	// new replica name, because new updates would otherwise collide with those that it made after
+	// the backup. It also does so as soon as a peer shows that the Storage is old.
+	Restored bool
+
+	// MaxValues is the number of names, deleted ones included, at which this node refuses to add
+	// more. Default 1,000,000.
+	MaxValues int
+	// MaxValueBytes is the encoded size beyond which Update refuses to grow a value. Default 16 MiB;
+	// 1 KiB to 64 MiB. Concurrent updates can exceed both limits, because a node accepts what its
+	// peers have accepted.
+	MaxValueBytes int
+	// HistoryBytes is the memory for the newest deltas of all nodes. A peer that has missed more
+	// copies whole values. Default 16 MiB; 1 KiB to 1 GiB.
+	HistoryBytes int
+}
+
+func (c *Config) setDefaults() {
+	c.MaxValues = cmp.Or(c.MaxValues, 1_000_000)
+	c.MaxValueBytes = cmp.Or(c.MaxValueBytes, 16<<20)
+	c.HistoryBytes = cmp.Or(c.HistoryBytes, 16<<20)
+}
+
+func (c *Config) validate() error {
+	check := validate.New(ErrInvalid, "Config")
+	check.Field(c.Transport != nil, "Transport", nil, "set")
+	if c.Transport != nil {
+		node, limit := c.Transport.Local(), crdt.MaxName-len(crdt.Incarnation("", 1<<idBits))
+		check.Field(len(node) <= limit, "Transport.Local()", node, fmt.Sprintf("at most %d bytes", limit))
+	}
+	check.Field(c.Service != "" && len(c.Service) <= 100, "Service", c.Service, "1 to 100 bytes")
+	check.Field(len(c.Cluster) <= 100, "Cluster", c.Cluster, "at most 100 bytes")
+	check.Field(c.MaxValues > 0, "MaxValues", c.MaxValues, "at least 1")
+	check.Field(c.MaxValueBytes >= 1<<10 && c.MaxValueBytes <= 64<<20, "MaxValueBytes", c.MaxValueBytes, "1 KiB to 64 MiB")
+	check.Field(c.HistoryBytes >= 1<<10 && c.HistoryBytes <= 1<<30, "HistoryBytes", c.HistoryBytes, "1 KiB to 1 GiB")
+	return errors.Join(check.Err(), checkPeers(c.Peers))
+}
+
+func checkPeers(names []string) error {
+	if len(names) > maxPeers {
+		return fmt.Errorf("%w: %d peers: must be at most %d", ErrInvalid, len(names), maxPeers)
+	}
+	for _, name := range names {
+		if err := transport.CheckName("node", name); err != nil {
+			return fmt.Errorf("%w: peers: %w", ErrInvalid, err)
+		}
+	}
+	return nil
+}
+
+func checkName(name string) error {
+	if name == "" || len(name) > MaxName {
+		return fmt.Errorf("%w: name has %d bytes: must have 1 to %d", ErrInvalid, len(name), MaxName)
+	}
+	return nil
+}

@@ -1,0 +1,38 @@
+// Package replicate keeps named values of package crdt the same on all nodes of a cluster. Every
+// node reads and changes its own copy, also while it cannot reach the others.
+//
+//	carts, err := replicate.Start(crdt.NewORSet[string], replicate.Config{
+//		Transport: t, Service: "carts", Peers: []string{"a", "b", "c"},
+//		Storage: log, // from wal.Open; optional
+//	})
+//	...
+//	defer carts.Close()
+//	err = carts.Ready(ctx) // this node has caught up
+//	err = carts.Update(ctx, "ann", func(s *crdt.ORSet[string]) *crdt.ORSet[string] { return s.Add("milk") })
+//	err = carts.View(ctx, "ann", func(s *crdt.ORSet[string]) { n = s.Len() })
+//
+// A [Store] holds values of one type. It suits up to about 50 nodes, each of which has all values
+// in memory. The examples show feature flags and presence, with peers from package gossip.
+//
+// # Guarantees
+//
+//   - Nodes that reach each other, also through other nodes, end with equal values. A node sends
+//     each update to its peers at once, and asks one peer a second for what it has missed.
+//   - Update never waits for the network. With a Storage, nil means that the update is saved.
+//     [Store.Wait] waits until peers have it as well.
+//   - A deleted value stays deleted, however long a node was away.
+//   - A value that cannot be decoded is named in [Status], and stops no other value.
+//
+// # What to know
+//
+//   - There is no order between names, and there are no transactions.
+//   - Delete wins against all updates by nodes that have not heard of it. So call Ready before the
+//     first update.
+//   - Deleted names count toward Config.MaxValues for ever. Put short-lived keys into a crdt.ORMap.
+//   - Without a Storage, a node has a new replica name after each start, which adds about 20 bytes
+//     to every value that it changes.
+//   - Set Config.Restored if the Storage comes from a backup.
+//   - Do not call Prune or Compact on a value, because peers bring back what they remove.
+//     crdt.BoundedCounter is not supported, because its rights need fixed replica names.
+//   - Nodes trust each other. The transport must allow messages of 128 KiB.
+package replicate

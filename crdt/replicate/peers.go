@@ -1,0 +1,213 @@
+package replicate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+const (
+	repairInterval = time.Second
+	compareEvery   = 60 // intervals
+	retryPause     = 100 * time.Millisecond
+)
+
+// A peer is another node, with a goroutine that repairs from it. Store.mu guards the later fields.
+type peer struct {
+	name string
+	wake signal
+	stop context.CancelFunc
+
+	caughtUp       time.Time
+	err            error // of the last repair
+	comparisonsDue int
+}
+
+// SetPeers replaces Config.Peers. The updates of a removed node stay.
+func (s *Store[S]) SetPeers(names []string) error {
+	if err := checkPeers(names); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := context.Cause(s.ctx); err != nil {
+		return err
+	}
+	s.setPeers(names)
+	return nil
+}
+
+// setPeers starts and stops the goroutines of peers. The caller holds mu.
+func (s *Store[S]) setPeers(names []string) {
+	var peers []*peer
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		if name == s.node {
+			continue
+		}
+		p := s.findPeer(name)
+		if p == nil {
+			ctx, stop := context.WithCancel(s.ctx)
+			p = &peer{name: name, wake: make(signal, 1), stop: stop}
+			s.goroutines.Go(func() { s.runPeer(ctx, p) })
+		}
+		peers, s.alone = append(peers, p), false
+	}
+	for _, p := range s.peers {
+		if !slices.Contains(peers, p) {
+			p.stop()
+		}
+	}
+	s.peers = peers
+}
+
+// findPeer returns nil if the node is no peer. The caller holds mu.
+func (s *Store[S]) findPeer(name string) *peer {
+	if i := slices.IndexFunc(s.peers, func(p *peer) bool { return p.name == name }); i >= 0 {
+		return s.peers[i]
+	}
+	return nil
+}
+
+// repairSoon starts a repair from a node if that is a peer. The caller holds mu.
+func (s *Store[S]) repairSoon(name string) {
+	if p := s.findPeer(name); p != nil {
+		p.wake.send()
+	}
+}
+
+func (s *Store[S]) runPeer(ctx context.Context, p *peer) {
+	for ctx.Err() == nil {
+		began := time.Now()
+		peerIsReady, err := s.repair(ctx, p)
+		s.mu.Lock()
+		if p.err = err; err == nil {
+			p.caughtUp = began
+		}
+		s.ready = s.ready || err == nil && peerIsReady || s.hasAllThatIsReachable()
+		s.announceProgress()
+		s.mu.Unlock()
+		if err != nil {
+			pause(ctx)
+		}
+		select {
+		case <-p.wake:
+		case <-ctx.Done():
+		}
+	}
+}
+
+// hasAllThatIsReachable reports whether this node has caught up with one peer and has tried all.
+// The caller holds mu.
+func (s *Store[S]) hasAllThatIsReachable() (caughtUp bool) {
+	for _, p := range s.peers {
+		if !p.caughtUp.IsZero() {
+			caughtUp = true
+		} else if !errors.Is(p.err, errNoContact) {
+			return false
+		}
+	}
+	return caughtUp
+}
+
+func pause(ctx context.Context) {
+	select {
+	case <-time.After(retryPause):
+	case <-ctx.Done():
+	}
+}
+
+func (s *Store[S]) runTimer() {
+	ticker := time.NewTicker(repairInterval)
+	defer ticker.Stop()
+	for tick := s.instance; ; tick++ { // nodes begin at different peers
+		select {
+		case <-ticker.C:
+		case <-s.ctx.Done():
+			return
+		}
+		s.mu.Lock()
+		if n := uint64(len(s.peers)); n > 0 {
+			if tick%compareEvery == 0 {
+				s.peers[tick/compareEvery%n].comparisonsDue++
+			}
+			s.peers[tick%n].wake.send()
+		}
+		s.expireReplies()
+		s.mu.Unlock()
+	}
+}
+
+// Ready waits until this node has caught up with a peer that is ready itself. If there is none, as
+// in a new cluster, it waits until the node has caught up with all peers that answer, at least one.
+// If ctx ends first, the error says what has failed.
+//
+// A node whose Config.Peers has only its own name is ready at once. Any other node waits for a
+// peer, even if it has a Storage. All other methods also work on a node that is not ready.
+func (s *Store[S]) Ready(ctx context.Context) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	err := s.await(ctx, s.isReady)
+	if err == nil {
+		return nil
+	}
+	errs := []error{fmt.Errorf("replicate: not caught up, with %d peers: %w", len(s.peers), err)}
+	for _, p := range s.peers {
+		errs = append(errs, p.err)
+	}
+	return errors.Join(errs...)
+}
+
+func (s *Store[S]) isReady() bool { return (s.ready || s.alone) && s.ctx.Err() == nil }
+
+// Wait waits until n of the present peers have all updates and deletions that this node has made
+// before the call. Peers with a Storage have saved them then. If there are fewer than n peers, the
+// error is ErrInvalid. The updates stay in effect after any error.
+func (s *Store[S]) Wait(ctx context.Context, n int) error {
+	s.mu.Lock()
+	peers, cursors := s.peers, append(slices.Clone(s.former), s.history.cursor(s.writer))
+	s.mu.Unlock()
+	if n < 0 || n > len(peers) {
+		return fmt.Errorf("%w: cannot wait for %d peers: this node has %d", ErrInvalid, n, len(peers))
+	}
+	if err := s.flush(ctx); err != nil || n == 0 {
+		return err
+	}
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	callCtx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+	results := make(chan error, len(peers))
+	for _, p := range peers {
+		calls.Go(func() { results <- s.askToConfirm(callCtx, p.name, cursors) })
+	}
+	var errs []error
+	confirmed := 0
+	for range peers {
+		if err := <-results; err != nil {
+			errs = append(errs, err)
+		} else if confirmed++; confirmed == n {
+			return nil
+		}
+	}
+	return fmt.Errorf("replicate: %d of %d peers have confirmed: %w\n%w", confirmed, n, s.ended(ctx), errors.Join(errs...))
+}
+
+// askToConfirm asks until the peer has reached the cursors, or ctx ends.
+func (s *Store[S]) askToConfirm(ctx context.Context, name string, cursors []position) (reason error) {
+	for {
+		_, err := s.ask(ctx, &session{peer: name}, request{kind: askConfirm, cursors: cursors})
+		if err == nil {
+			return nil
+		}
+		if reason == nil || !errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
+			reason = err
+		}
+		if pause(ctx); ctx.Err() != nil {
+			return reason
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package replicate
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"time"
+)
+
+// Status says whether a node works, and why not.
+type Status struct {
+	Replica string       // the name under which this node changes values
+	Ready   bool         // see [Store.Ready]
+	Peers   []PeerStatus // sorted by name
+	// Undecodable has the names of values with data that this program cannot decode, such as another
+	// type or a newer format, and the reasons. Upgrade the node, or delete the value.
+	//
+	// If the data came from a peer, Update and View use the value without it. If it is in the
+	// Storage, they return the error, and the data is kept.
+	Undecodable map[string]error
+	// Err says why the Store has stopped, or why its last snapshot has failed.
+	Err error
+}
+
+// A PeerStatus describes the repairs from one peer.
+type PeerStatus struct {
+	Name     string
+	CaughtUp time.Time // this node has all that the peer had then; zero before the first repair
+	Err      error     // of the last repair
+}
+
+// Stats has the sizes of a Store, and its counters since it was started.
+type Stats struct {
+	Values       int // without the deleted ones
+	Deleted      int // names without a value
+	ValueBytes   int // encoded size of the values, with deltas that are not yet merged
+	HistoryBytes int // as Config.HistoryBytes counts them
+
+	Updates         uint64 // updates and deletions by this node
+	Received        uint64 // deltas that their writers have sent
+	Fetched         uint64 // deltas that this node had missed
+	Comparisons     uint64 // times that it has compared all values with a peer
+	Copied          uint64 // values that it has copied whole
+	SentBytes       uint64 // without the framing of the transport
+	DroppedMessages uint64 // malformed, from another cluster, or too many for the Storage
+	OldStorages     uint64 // times that a peer has shown that Config.Restored should have been set
+}
+
+// Status returns the present status.
+func (s *Store[S]) Status() Status {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	status := Status{
+		Replica: s.replica, Ready: s.isReady(),
+		Undecodable: map[string]error{},
+		Err:         errors.Join(context.Cause(s.ctx), s.outbox.snapshotErr),
+	}
+	for name, r := range s.problems.refused {
+		status.Undecodable[name] = r.err
+	}
+	maps.Copy(status.Undecodable, s.problems.unreadable)
+	for _, p := range s.peers {
+		status.Peers = append(status.Peers, PeerStatus{p.name, p.caughtUp, p.err})
+	}
+	return status
+}
+
+// Stats returns the present sizes and counters.
+func (s *Store[S]) Stats() Stats {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	stats := s.stats
+	stats.Values, stats.Deleted = s.table.existing, len(s.table.byName)-s.table.existing
+	stats.ValueBytes, stats.HistoryBytes = s.table.bytes, s.history.bytes
+	return stats
+}

@@ -1,0 +1,199 @@
+package replicate
+
+import (
+	"context"
+	"fmt"
+	"reflect"
+)
+
+// Update changes a value, which is empty if the name is new or was deleted. change must return the
+// delta of all its changes, or nil if it has made none:
+//
+//	delta := cart.Add("tea")
+//	delta.Merge(cart.Remove("coffee"))
+//	return delta
+//
+// Only the delta is saved and sent. Update checks it for new values and now and then for small
+// ones, and returns ErrInvalid if a change is missing.
+//
+// The functions of Update and View run one at a time for each name. They must not keep the value,
+// and must not call Update or View with the same name.
+//
+// If change panics, or the delta cannot be encoded or exceeds a limit, the value stays as it was.
+// If ctx ends or the Store stops after change has run, the update may still take effect.
+func (s *Store[S]) Update(ctx context.Context, name string, change func(value S) (delta S)) error {
+	if err := s.update(ctx, name, change); err != nil || s.disk == nil {
+		return err
+	}
+	return s.flush(ctx)
+}
+
+func (s *Store[S]) update(ctx context.Context, name string, change func(S) S) error {
+	if err := s.takeTurn(ctx, name); err != nil {
+		return err
+	}
+	defer s.endTurn(name)
+	v, d, err := s.takeDecoded(name)
+	if err != nil {
+		return err
+	}
+	data, err := s.encodeDelta(v, d, change(d.state))
+	if err != nil {
+		return fmt.Errorf("updating %q: %w", name, err)
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if data != nil {
+		if err := s.admit(ctx, name); err != nil {
+			return err
+		}
+		if s.table.get(name).added == d.added {
+			d.added++
+		}
+		s.publish(name, v.generation, data)
+	}
+	d.checked = true
+	s.keepDecoded(name, d)
+	return nil
+}
+
+// encodeDelta checks and encodes the delta that has led from v to d. It returns nil for no delta.
+func (s *Store[S]) encodeDelta(v value, d decoded[S], delta S) (data []byte, err error) {
+	received := s.newValue("")
+	if !reflect.ValueOf(delta).IsZero() {
+		if data, err = delta.MarshalBinary(); err != nil {
+			return nil, err
+		}
+		if err := s.checkSize(v, d.state, len(data)); err != nil {
+			return nil, err
+		}
+		if err := received.UnmarshalBinary(data); err != nil {
+			return nil, err
+		}
+	}
+	if !d.checked && v.bytes <= smallValue {
+		onPeers := s.newValue("")
+		if err := s.mergeParts(onPeers, v.parts); err != nil {
+			return nil, err
+		}
+		if onPeers.Merge(received); onPeers.Merge(d.state) {
+			return nil, fmt.Errorf("%w: the delta lacks a change: merge the deltas of all changes", ErrInvalid)
+		}
+	}
+	return data, nil
+}
+
+// checkSize refuses an update that grows a value beyond the limit.
+func (s *Store[S]) checkSize(before value, after S, deltaBytes int) error {
+	limit := s.config.MaxValueBytes
+	if before.bytes+deltaBytes <= limit {
+		return nil
+	}
+	if deltaBytes > limit+before.bytes {
+		return fmt.Errorf("%w: the delta has %d bytes, MaxValueBytes is %d", ErrTooLarge, deltaBytes, limit)
+	}
+	data, err := after.MarshalBinary()
+	if err == nil && len(data) > limit && len(data) > s.compact(before).bytes {
+		return fmt.Errorf("%w: the value would have %d bytes, MaxValueBytes is %d", ErrTooLarge, len(data), limit)
+	}
+	return err
+}
+
+// admit waits until there is room for a delta of this node. The caller holds mu.
+func (s *Store[S]) admit(ctx context.Context, name string) error {
+	if err := s.await(ctx, s.outbox.hasRoom); err != nil {
+		return err
+	}
+	if limit := s.config.MaxValues; len(s.table.byName) >= limit && s.table.byName[name] == nil {
+		return fmt.Errorf("%w: no room for %q: MaxValues is %d, deleted names included", ErrTooLarge, name, limit)
+	}
+	return s.ended(ctx)
+}
+
+// publish numbers a delta of this node, and has it saved and sent. The caller holds mu.
+func (s *Store[S]) publish(name string, generation uint64, data []byte) {
+	r := record{recordDelta, s.history.cursor(s.writer).next(), name, generation, data}
+	s.commit(r)
+	s.outbox.send(r)
+	s.stats.Updates++
+}
+
+// View calls read with this node's copy of a value, or returns ErrNotFound. read must not change
+// the value, and follows the rules of [Store.Update]. It may see an update that is still being saved.
+func (s *Store[S]) View(ctx context.Context, name string, read func(value S)) error {
+	if err := s.takeTurn(ctx, name); err != nil {
+		return err
+	}
+	defer s.endTurn(name)
+	v, d, err := s.takeDecoded(name)
+	if err != nil {
+		return err
+	}
+	if len(v.parts) == 0 {
+		return s.whyMissing(name)
+	}
+	read(d.state)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.keepDecoded(name, d)
+	return nil
+}
+
+// Delete deletes a value on all nodes and frees its memory. It also discards the updates that other
+// nodes make before they hear of it. The name can be used again. Like Update, Delete waits only for
+// the Storage.
+func (s *Store[S]) Delete(ctx context.Context, name string) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	err := s.admit(ctx, name)
+	if err == nil {
+		s.publish(name, s.table.get(name).generation+1, nil)
+	}
+	s.mu.Unlock()
+	if err != nil || s.disk == nil {
+		return err
+	}
+	return s.flush(ctx)
+}
+
+// A turn is the lock of one name. It exists while calls hold it or wait for it.
+type turn struct {
+	lock  semaphore
+	calls int
+}
+
+func (s *Store[S]) takeTurn(ctx context.Context, name string) error {
+	if err := checkName(name); err != nil {
+		return err
+	}
+	if err := s.ended(ctx); err != nil {
+		return err
+	}
+	s.mu.Lock()
+	t := s.turns[name]
+	if t == nil {
+		t = &turn{lock: make(semaphore, 1)}
+		s.turns[name] = t
+	}
+	t.calls++
+	s.mu.Unlock()
+	err := s.acquire(ctx, t.lock)
+	if err != nil {
+		s.leaveTurn(name)
+	}
+	return err
+}
+
+func (s *Store[S]) endTurn(name string) { s.leaveTurn(name).lock.release() }
+
+func (s *Store[S]) leaveTurn(name string) *turn {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := s.turns[name]
+	if t.calls--; t.calls == 0 {
+		delete(s.turns, name)
+	}
+	return t
+}

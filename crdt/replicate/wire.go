@@ -1,0 +1,218 @@
+package replicate
+
+import (
+	"fmt"
+	"iter"
+	"math"
+
+	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/internal/codec"
+)
+
+// This file has the formats of messages and of saved data. Each begins with its version.
+const version = 1
+
+const (
+	pieceBytes = 64 << 10      // the size of a batch of records, and of a piece of a reply
+	maxReply   = 1<<30 - 1<<20 // a copied value must fit into a batch of the storage
+	maxList    = 1024          // records, cursors, ranges or hashes in a batch or request
+	maxWriters = 1 << 24
+)
+
+// A position is the number of a delta of a writer. As a cursor, it stands for all deltas up to it.
+type position struct{ writer, number uint64 }
+
+func (p position) next() position { return position{p.writer, p.number + 1} }
+
+func (p *position) code(c *codec.Codec) {
+	codec.Int(c, &p.writer)
+	codec.Bounded(c, &p.number, math.MaxInt64)
+}
+
+func codePositions(c *codec.Codec, list *[]position, limit int) {
+	for i := range codec.Len(c, list, limit) {
+		(*list)[i].code(c)
+	}
+}
+
+type recordKind uint8
+
+const (
+	recordDelta   recordKind = 1 // an update, or a deletion if there is no data
+	recordRefused recordKind = 2 // a delta that this node cannot decode, and only passes on
+	recordValue   recordKind = 3 // a value or a part of it, without a position
+	recordCursor  recordKind = 4 // the node has all deltas up to the position
+	recordWriter  recordKind = 5 // the node writes under a new ID
+)
+
+// A record is one change of the state of a node. Its data is never modified.
+type record struct {
+	kind recordKind
+	position
+	name       string
+	generation uint64
+	data       []byte
+}
+
+// size estimates the memory of a record, which is more than its encoding takes.
+func (r *record) size() int { return 160 + len(r.name) + len(r.data) }
+
+// A batch is a list of records. It is also an entry of the storage, and a block of a snapshot.
+type batch []record
+
+func (b *batch) code(c *codec.Codec) {
+	var previous position
+	for i := range codec.Len(c, (*[]record)(b), maxList) {
+		r := &(*b)[i]
+		codec.Bounded(c, &r.kind, recordWriter)
+		c.Require(r.kind != 0)
+		if r.kind != recordValue {
+			follows := r.position == previous.next()
+			if codec.StrictBool(c, &follows); !follows {
+				r.position.code(c)
+			} else if c.Decoding {
+				r.position = previous.next()
+			}
+			previous = r.position
+		}
+		if r.kind <= recordValue {
+			codec.String(c, &r.name, MaxName)
+			codec.Int(c, &r.generation)
+			codec.CopiedBytes(c, &r.data, maxReply)
+			c.Require(r.name != "")
+		}
+	}
+}
+
+// split returns batches of at most limit bytes. A larger record is a batch of its own.
+func (b batch) split(limit int) iter.Seq[batch] {
+	return func(yield func(batch) bool) {
+		for rest := b; len(rest) > 0; {
+			n, size := 1, rest[0].size()
+			for ; n < min(len(rest), maxList) && size+rest[n].size() <= limit; n++ {
+				size += rest[n].size()
+			}
+			if !yield(rest[:n]) {
+				return
+			}
+			rest = rest[n:]
+		}
+	}
+}
+
+// A push is the one-way message with new deltas. A cursor stands for a delta that is too large.
+type push struct {
+	cluster string
+	records batch
+}
+
+func (p *push) code(c *codec.Codec) {
+	codec.String(c, &p.cluster, MaxName)
+	p.records.code(c)
+}
+
+// A nameRange has the names after one name, up to and including another. "" is no bound.
+type nameRange struct{ after, through string }
+
+func (r *nameRange) code(c *codec.Codec) {
+	codec.String(c, &r.after, MaxName)
+	codec.String(c, &r.through, MaxName)
+}
+
+type requestKind uint8
+
+const (
+	askCursors requestKind = 1 // all cursors, unless they have this hash
+	askDeltas  requestKind = 2 // the deltas after these cursors
+	askHashes  requestKind = 3 // the hash of each of these ranges
+	askValues  requestKind = 4 // the values with these names, except those with these hashes
+	askPiece   requestKind = 5 // a piece of the large reply with this hash
+	askConfirm requestKind = 6 // an empty reply as soon as the node has reached these cursors
+)
+
+type request struct {
+	cluster string
+	kind    requestKind
+	hash    uint64
+	offset  int
+	cursors []position
+	ranges  []nameRange
+	names   nameRange
+	hashes  []uint64
+}
+
+func (r *request) code(c *codec.Codec) {
+	codec.String(c, &r.cluster, MaxName)
+	switch codec.Int(c, &r.kind); r.kind {
+	case askCursors:
+		codec.Fixed(c, &r.hash)
+	case askDeltas, askConfirm:
+		codePositions(c, &r.cursors, maxList)
+	case askHashes:
+		for i := range codec.Len(c, &r.ranges, rangesPerCall) {
+			r.ranges[i].code(c)
+		}
+	case askValues:
+		r.names.code(c)
+		codec.FixedList(c, &r.hashes, maxList)
+	case askPiece:
+		codec.Fixed(c, &r.hash)
+		codec.Bounded(c, &r.offset, maxReply)
+	default:
+		c.Require(false)
+	}
+}
+
+type reply struct {
+	instance uint64 // differs for each start of the node
+	ready    bool   // askCursors: the node has caught up
+	more     bool   // askCursors: the cursors differ; askValues: the range has more values
+	cursors  []position
+	hashes   []uint64
+	records  batch
+}
+
+func (r *reply) code(c *codec.Codec) {
+	codec.Int(c, &r.instance)
+	codec.StrictBool(c, &r.ready)
+	codec.StrictBool(c, &r.more)
+	codePositions(c, &r.cursors, maxWriters)
+	codec.FixedList(c, &r.hashes, rangesPerCall)
+	r.records.code(c)
+}
+
+// A piece is the response to a call. It has an encoded reply, or a part of one.
+type piece struct {
+	data []byte
+	more bool
+	hash uint64 // of the whole reply, if there is more
+}
+
+func (p *piece) code(c *codec.Codec) {
+	codec.Bytes(c, &p.data)
+	if codec.StrictBool(c, &p.more); p.more {
+		codec.Fixed(c, &p.hash)
+		c.Require(len(p.data) > 0)
+	}
+}
+
+type format interface{ code(c *codec.Codec) }
+
+func encode(f format) []byte {
+	c := codec.Codec{Data: make([]byte, 0, 128)}
+	c.Format(version, version)
+	f.code(&c)
+	return c.Data
+}
+
+func decode(data []byte, f format) error {
+	c := codec.Decoder(data)
+	c.Format(version, version)
+	switch f.code(c); {
+	case c.IsNewer():
+		return fmt.Errorf("%w: version %d, this node reads %d", crdt.ErrNewerFormat, c.Version, version)
+	case !c.Done():
+		return crdt.ErrCorrupt
+	}
+	return nil
+}
