@@ -7,6 +7,9 @@
 //	b.Merge(delta)         // send only the change,
 //	b.Merge(a)             // or the full state
 //
+// Package [github.com/parley-go/parley/crdt/replicate] sends, repairs and saves such values for
+// the nodes of a cluster.
+//
 // # Choosing a type
 //
 // Sets:

@@ -56,11 +56,14 @@ func (s *Store[S]) call(ctx context.Context, to string, r request) (p piece, err
 		attempt, cancel := context.WithTimeout(ctx, timeout)
 		response, err := s.config.Transport.Call(attempt, to, s.config.Service, body)
 		cancel()
+		if ctx.Err() != nil { // the reply of a peer that was removed does not count
+			return p, ctx.Err()
+		}
 		if err == nil {
 			err = decode(response, &p)
 			return p, err
 		}
-		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil || timeout >= lastTimeout {
+		if !errors.Is(err, context.DeadlineExceeded) || timeout >= lastTimeout {
 			return p, err
 		}
 	}

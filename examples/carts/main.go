@@ -4,127 +4,120 @@
 // Everybody can change the cart while offline. So the copies differ, and have to be merged later.
 //
 // If the latest copy won, Ben's bread would be lost because Ann changed her copy a second later. A
-// CRDT merges the changes instead. All copies end up equal, whatever the order in which changes
-// arrive, and even if some arrive twice.
+// CRDT merges the changes instead. The cart is a crdt.ORSet, a set with one rule for conflicts: if
+// Ann removes the milk while Ben adds it, the milk stays.
 //
-// The cart is a crdt.ORSet, a set with one rule for conflicts: if Ann removes the milk while Ben adds
-// it, the milk stays. Each change is sent as a small delta. The network loses a quarter of them, so
-// the devices also exchange whole carts from time to time.
+// Package crdt/replicate sends the changes, and fetches those that a device has missed.
 //
 //	go -C examples run ./carts
 package main
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
 	"os"
 	"slices"
+	"time"
 
 	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/crdt/replicate"
+	"github.com/parley-go/parley/transport/mem"
 )
 
-type cart = crdt.ORSet[string]
+const cartName = "family"
+
+type cart = *crdt.ORSet[string]
 
 type device struct {
 	name  string
-	cart  *cart
-	inbox [][]byte // deltas that have not been merged yet
+	carts *replicate.Store[cart]
 }
 
 func main() {
-	if err := run(os.Stdout, 0, 1); err != nil {
+	if err := run(os.Stdout); err != nil {
 		fmt.Fprintln(os.Stderr, "carts:", err)
 		os.Exit(1)
 	}
 }
 
-// run returns an error unless all carts are equal and right in the end. That must not depend on the
-// device that fills the cart, nor on the seed, which decides what the network does.
-func run(out io.Writer, first int, seed uint64) error {
-	random := rand.New(rand.NewPCG(seed, 0))
-	var devices []*device
+func run(out io.Writer) (err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	network := mem.NewNetwork()
+	var devices []device
 	for _, name := range []string{"ann", "ben", "kitchen"} {
-		devices = append(devices, &device{name: name, cart: crdt.NewORSet[string](name)})
+		t, joinErr := network.Join(name) // between machines: tcp.Listen
+		if joinErr != nil {
+			return joinErr
+		}
+		defer func() { err = errors.Join(err, t.Close()) }()
+		carts, startErr := replicate.Start(crdt.NewORSet[string], replicate.Config{Transport: t, Service: "carts"})
+		if startErr != nil {
+			return startErr
+		}
+		defer func() { err = errors.Join(err, carts.Close()) }()
+		devices = append(devices, device{name, carts})
 	}
-	ann, ben := devices[0], devices[1]
+	return shop(ctx, out, devices)
+}
 
-	devices[first].cart.Add("milk")
-	devices[first].cart.Add("eggs")
-	exchangeCarts(devices)
-	show(out, "The cart is filled, and all devices have it:", devices)
+func shop(ctx context.Context, out io.Writer, devices []device) error {
+	ann, ben := devices[0].carts, devices[1].carts
+	if err := errors.Join(
+		ann.Update(ctx, cartName, func(c cart) cart { return c.Add("milk", "eggs") }),
+		goOnline(ctx, devices),
+		show(ctx, out, "The cart is filled, and all devices have it:", devices),
 
-	send(random, devices, ann, ann.cart.Remove("milk"))
-	send(random, devices, ben, ben.cart.Add("milk"))
-	send(random, devices, ben, ben.cart.Add("bread"))
-	show(out, "Offline, Ann removes the milk, while Ben adds milk and bread:", devices)
+		setPeers(devices, nil),
+		ben.Update(ctx, cartName, func(c cart) cart { return c.Add("milk", "bread") }),
+		ann.Update(ctx, cartName, func(c cart) cart { return c.Remove("milk") }),
+		show(ctx, out, "Offline, Ben adds milk and bread, while Ann removes the milk:", devices),
 
-	for _, d := range devices {
-		d.mergeInbox(random)
+		goOnline(ctx, devices),
+		show(ctx, out, "Online again, each device fetches what it has missed:", devices),
+	); err != nil {
+		return err
 	}
-	show(out, "Online again, some changes arrive late, twice or never:", devices)
-
-	exchangeCarts(devices)
-	show(out, "After the devices have exchanged their carts:", devices)
 	for _, d := range devices {
-		if items := d.items(); !slices.Equal(items, []string{"bread", "eggs", "milk"}) {
-			return fmt.Errorf("%s has %v", d.name, items)
+		if items, err := d.items(ctx); !slices.Equal(items, []string{"bread", "eggs", "milk"}) {
+			return errors.Join(fmt.Errorf("%s has %v", d.name, items), err)
 		}
 	}
 	fmt.Fprintln(out, "OK: all carts are equal, and no change is lost.")
 	return nil
 }
 
-// send sends a delta to all other devices. A quarter of the deltas is lost, and some arrive twice.
-func send(random *rand.Rand, devices []*device, from *device, delta *cart) {
+// goOnline connects the devices and waits until each has the changes of the other two.
+func goOnline(ctx context.Context, devices []device) error {
+	err := setPeers(devices, []string{"ann", "ben", "kitchen"})
 	for _, d := range devices {
-		if d == from || random.IntN(4) == 0 {
-			continue
-		}
-		for range 1 + random.IntN(2) {
-			d.inbox = append(d.inbox, encode(delta))
-		}
+		err = errors.Join(err, d.carts.Wait(ctx, 2))
 	}
+	return err
 }
 
-// mergeInbox merges the received deltas in random order.
-func (d *device) mergeInbox(random *rand.Rand) {
-	for _, i := range random.Perm(len(d.inbox)) {
-		d.cart.Merge(decode(d.inbox[i]))
-	}
-	d.inbox = nil
-}
-
-// exchangeCarts merges the whole cart of every device into every other one.
-func exchangeCarts(devices []*device) {
+func setPeers(devices []device, names []string) (err error) {
 	for _, d := range devices {
-		for _, other := range devices {
-			d.cart.Merge(decode(encode(other.cart)))
-		}
+		err = errors.Join(err, d.carts.SetPeers(names))
 	}
+	return err
 }
 
-func (d *device) items() []string { return slices.Sorted(d.cart.All()) }
+func (d device) items(ctx context.Context) (items []string, err error) {
+	err = d.carts.View(ctx, cartName, func(c cart) { items = slices.Sorted(c.All()) })
+	return items, err
+}
 
-func show(out io.Writer, text string, devices []*device) {
+func show(ctx context.Context, out io.Writer, text string, devices []device) error {
 	fmt.Fprintln(out, text)
 	for _, d := range devices {
-		fmt.Fprintf(out, "  %-8s %v\n", d.name, d.items())
+		items, err := d.items(ctx)
+		if err != nil {
+			return err
+		}
+		fmt.Fprintf(out, "  %-8s %v\n", d.name, items)
 	}
-}
-
-func encode(c *cart) []byte {
-	data, err := c.AppendBinary(nil)
-	if err != nil {
-		panic(err) // strings can always be encoded
-	}
-	return data
-}
-
-func decode(data []byte) *cart {
-	var c cart
-	if err := c.UnmarshalBinary(data); err != nil {
-		panic(err) // the data comes from encode
-	}
-	return &c
+	return nil
 }

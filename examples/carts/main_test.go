@@ -1,7 +1,7 @@
 package main
 
 import (
-	"io"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -10,10 +10,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-func TestCartsAreEqualWhoeverFillsThem(t *testing.T) {
-	for first := range 3 {
-		for seed := range uint64(100) {
-			require.NoError(t, run(io.Discard, first, seed), "device %d fills the cart, seed %d", first, seed)
-		}
-	}
+func TestCartsDifferOfflineAndAreEqualInTheEnd(t *testing.T) {
+	var out strings.Builder
+	require.NoError(t, run(&out))
+	require.Contains(t, out.String(), "ann      [eggs]\n")
 }
