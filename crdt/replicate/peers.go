@@ -12,6 +12,7 @@ import (
 const (
 	repairInterval = time.Second
 	compareEvery   = 60 // intervals
+	overdue        = 2  // comparisons that are due
 	retryPause     = 100 * time.Millisecond
 )
 

@@ -143,13 +143,18 @@ func (s *Store[S]) mustCompare(p *peer, theirs reply) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.history.behind(theirs.cursors)) > 0 || !s.ready && p.caughtUp.IsZero() ||
-		p.comparisonsDue > 1 || p.comparisonsDue == 1 && !theirs.more
+		p.comparisonsDue >= overdue || p.comparisonsDue == 1 && !theirs.more
 }
 
 // endComparison takes over the cursors that the peer had before the comparison.
 func (s *Store[S]) endComparison(p *peer, with *session, theirs reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if !theirs.ready && len(s.history.behind(theirs.cursors)) > 0 { // the peer may have refused data
+		for _, other := range s.peers {
+			other.comparisonsDue = overdue
+		}
+	}
 	for _, cursor := range theirs.cursors {
 		if s.commit(record{kind: recordCursor, position: cursor}) && with.refusedValue {
 			s.problems.writers[cursor.writer] = true

@@ -207,3 +207,21 @@ func TestNodeWithAnotherTypeSpoilsNoValue(t *testing.T) {
 		c.Empty(c.nodes["a"].Status().Undecodable)
 	})
 }
+
+func TestValueThatAPeerHasRefusedComesFromAnother(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.HistoryBytes = 1024
+		c.start("a", "c")
+		config := c.config
+		config.Transport = c.Join("b")
+		defer must(replicate.Start(crdt.NewGCounter, config)).Close()
+		c.sleep(time.Second)
+		c.Partition([]string{"a"}, []string{"c"})
+		c.add("a", "cart", kilobytes(1)...)
+		c.sleep(3 * time.Second)
+		c.requireMissing("c", "cart")
+		c.Heal()
+		c.sleep(5 * time.Second)
+		c.requireEqualBytes("a", "c")
+	})
+}

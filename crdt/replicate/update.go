@@ -13,8 +13,8 @@ import (
 //	delta.Merge(cart.Remove("coffee"))
 //	return delta
 //
-// Only the delta is saved and sent. Update checks it for new values and now and then for small
-// ones, and returns ErrInvalid if a change is missing.
+// Only the delta is saved and sent. If it lacks a change of a value of up to about 1 KiB, Update
+// returns ErrInvalid. Larger values are not checked.
 //
 // The functions of Update and View run one at a time for each name. They must not keep the value,
 // and must not call Update or View with the same name.
@@ -37,7 +37,7 @@ func (s *Store[S]) update(ctx context.Context, name string, change func(S) S) er
 	if err != nil {
 		return err
 	}
-	data, err := s.encodeDelta(v, d, change(d.state))
+	data, err := s.encodeDelta(v, &d, change(d.state))
 	if err != nil {
 		return fmt.Errorf("updating %q: %w", name, err)
 	}
@@ -52,13 +52,12 @@ func (s *Store[S]) update(ctx context.Context, name string, change func(S) S) er
 		}
 		s.publish(name, v.generation, data)
 	}
-	d.checked = true
 	s.keepDecoded(name, d)
 	return nil
 }
 
 // encodeDelta checks and encodes the delta that has led from v to d. It returns nil for no delta.
-func (s *Store[S]) encodeDelta(v value, d decoded[S], delta S) (data []byte, err error) {
+func (s *Store[S]) encodeDelta(v value, d *decoded[S], delta S) (data []byte, err error) {
 	received := s.newValue("")
 	if !reflect.ValueOf(delta).IsZero() {
 		if data, err = delta.MarshalBinary(); err != nil {
@@ -71,16 +70,27 @@ func (s *Store[S]) encodeDelta(v value, d decoded[S], delta S) (data []byte, err
 			return nil, err
 		}
 	}
-	if !d.checked && v.bytes <= smallValue {
-		onPeers := s.newValue("")
-		if err := s.mergeParts(onPeers, v.parts); err != nil {
-			return nil, err
-		}
-		if onPeers.Merge(received); onPeers.Merge(d.state) {
-			return nil, fmt.Errorf("%w: the delta lacks a change: merge the deltas of all changes", ErrInvalid)
-		}
+	return data, s.checkComplete(v, d, received)
+}
+
+// checkComplete refuses a delta that lacks a change of a small value. It reads the whole value.
+func (s *Store[S]) checkComplete(v value, d *decoded[S], delta S) error {
+	if v.bytes > smallValue {
+		d.onPeers = nil
+		return nil
 	}
-	return data, nil
+	if d.onPeers == nil {
+		d.onPeers = &decoded[S]{state: s.newValue("")}
+	}
+	onPeers := d.onPeers.state
+	if err := s.mergeParts(onPeers, v.partsSince(d.onPeers.added)); err != nil {
+		return err
+	}
+	d.onPeers.added = v.added
+	if onPeers.Merge(delta); onPeers.Merge(d.state) {
+		return fmt.Errorf("%w: the delta lacks a change: merge the deltas of all changes", ErrInvalid)
+	}
+	return nil
 }
 
 // checkSize refuses an update that grows a value beyond the limit.

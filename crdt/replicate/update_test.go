@@ -47,6 +47,7 @@ func TestFailedUpdateChangesNothing(t *testing.T) {
 		c.NoError(a.Delete(c.ctx, "deleted"))
 		before := c.encodings("a")
 
+		c.ErrorContains(a.Update(c.ctx, "cart", func(s set) set { s.Clear(); return s.Add("y") }), "lacks a change")
 		c.Panics(func() { a.Update(c.ctx, "cart", func(s set) set { s.Clear(); panic("bug") }) })
 		c.ErrorContains(a.Update(c.ctx, "cart", adding(kilobytes(2)...)), "MaxValueBytes is 1500")
 		c.ErrorIs(a.Update(c.ctx, "cart", adding(kilobytes(9)...)), replicate.ErrTooLarge)

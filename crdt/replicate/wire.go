@@ -165,7 +165,7 @@ func (r *request) code(c *codec.Codec) {
 
 type reply struct {
 	instance uint64 // differs for each start of the node
-	ready    bool   // askCursors: the node has caught up
+	ready    bool   // askCursors: the node has caught up, and can decode all values
 	more     bool   // askCursors: the cursors differ; askValues: the range has more values
 	cursors  []position
 	hashes   []uint64
