@@ -74,12 +74,13 @@ type DeduplicateConfig struct {
 	// under another one. If the handler serves several sites with separate data, add r.Host
 	// to the result. Scope must be safe for concurrent use.
 	//
-	// By default, the Authorization header names the client. Requests without it share their
-	// keys, and a repeated one gets status 422 unless it has the same credentials as the
-	// first: the TLS certificate, and all header fields whose names contain account, auth,
-	// cert, client-id, cookie, email, jwt, key, secret, session, tenant, token or user, other
-	// than User-Agent. Set Scope if anything else identifies your users, if they share an
-	// Authorization header, or if their credentials can change between two attempts.
+	// By default, the Authorization header names the client. A repeated request gets status 422
+	// if it differs in a header field whose name contains account, client-id, email, tenant or
+	// user, other than User-Agent and Sec-Fetch-User. Further credentials are the TLS certificate
+	// and the fields whose names contain auth, cert, cookie, jwt, key, secret, session or token.
+	// If they differ, a request without Authorization gets status 422, and one with it gets the
+	// response without Set-Cookie. Set Scope if anything else identifies your users, if they share
+	// an Authorization header, or if their credentials can change between two attempts.
 	Scope func(r *http.Request) string
 	// Keep reports whether a response with this status is kept. If not, a repeated
 	// request runs the handler again. It must be safe for concurrent use. Default:
@@ -210,8 +211,10 @@ func (d *Deduplicator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		d.rejectUnreadable(w, err)
 		return
 	}
-	key, request.Client = d.storeKey(r, key)
-	d.serveOnce(w, r, key, request, reserved)
+	if d.config.Scope == nil {
+		request.setCredentials(r, key)
+	}
+	d.serveOnce(w, r, d.storeKey(r, key), request, reserved)
 }
 
 // readRequest reads the body of a request. It returns a request whose body can be read
@@ -252,16 +255,13 @@ func (d *Deduplicator) rejectBusy(w http.ResponseWriter, reason string) {
 	http.Error(w, reason, http.StatusServiceUnavailable)
 }
 
-// storeKey returns the key in the store for an idempotency key. If that does not identify
-// the client, it also returns fingerprint.Client.
-func (d *Deduplicator) storeKey(r *http.Request, key string) (id string, client []byte) {
+// storeKey returns the key in the store for an idempotency key.
+func (d *Deduplicator) storeKey(r *http.Request, key string) string {
 	scope := r.Header.Get("Authorization")
 	if d.config.Scope != nil {
 		scope = d.config.Scope(r)
-	} else if scope == "" {
-		client = hashCredentials(r, key)
 	}
-	return hex.EncodeToString(hash([]byte(scope), []byte(key))), client
+	return hex.EncodeToString(hash([]byte(scope), []byte(key)))
 }
 
 // maxFollowUps is how often a request with one key can be changed at the handler's demand.
@@ -302,6 +302,9 @@ func (d *Deduplicator) serveOnce(w http.ResponseWriter, r *http.Request, key str
 			return
 		case first.Claim == "":
 			d.replayed.Add(1)
+			if !first.sameSession(request) {
+				first.Header.omit("Set-Cookie")
+			}
 			first.replay(w)
 			return
 		case d.config.RejectConcurrent:

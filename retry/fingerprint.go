@@ -20,10 +20,11 @@ import (
 type fingerprint struct {
 	Request []byte // method, URL, Content-Type and the bytes of the body
 	Form    []byte `json:",omitempty"` // method, URL and the fields of a form; nil without a form
-	Client  []byte `json:",omitempty"` // credentials; nil if the key in the store identifies the client
+	Client  []byte `json:",omitempty"` // the credentials that a client needs to get the response; nil with Scope
+	Session []byte `json:",omitempty"` // those that it needs to get the cookies too; nil if Client has all
 }
 
-// newFingerprint returns the fingerprint of a request, without Client.
+// newFingerprint returns the fingerprint of a request, without Client and Session.
 func newFingerprint(r *http.Request, body []byte) (fingerprint, error) {
 	method, url := []byte(r.Method), []byte(r.URL.RequestURI())
 	f := fingerprint{Request: hash(method, url, []byte(r.Header.Get("Content-Type")), body)}
@@ -46,8 +47,27 @@ func (f fingerprint) belongsTo(later fingerprint) bool {
 	return f.Client == nil || bytes.Equal(f.Client, later.Client)
 }
 
-// hashCredentials returns a hash of the credentials that DeduplicateConfig.Scope lists. It
-// includes the idempotency key, so that the store does not reveal who sent which requests.
+// sameSession reports whether the client of a later request may get the cookies of the response to f.
+func (f fingerprint) sameSession(later fingerprint) bool {
+	return f.Session == nil || bytes.Equal(f.Session, later.Session)
+}
+
+// setCredentials sets Client and Session as the default of DeduplicateConfig.Scope says. They
+// include the idempotency key, so that the store does not reveal who sent which requests.
+func (f *fingerprint) setCredentials(r *http.Request, key string) {
+	if r.Header.Get("Authorization") == "" {
+		f.Client = hashCredentials(r, key)
+		return
+	}
+	var user form
+	for name, values := range r.Header {
+		if namesUser(name) {
+			user.addValues(name, values)
+		}
+	}
+	f.Client, f.Session = hash([]byte(key), user.hash()), hashCredentials(r, key)
+}
+
 func hashCredentials(r *http.Request, key string) []byte {
 	var credentials form
 	for name, values := range r.Header {
@@ -66,12 +86,21 @@ func hashCredentials(r *http.Request, key string) []byte {
 	return hash([]byte(key), certificate, credentials.hash())
 }
 
+func namesUser(name string) bool {
+	return hasWord(name, "account", "client-id", "email", "tenant", "user")
+}
+
 func isCredential(name string) bool {
-	if name == KeyHeader || name == otherKeyHeader || strings.HasSuffix(name, "User-Agent") {
+	return namesUser(name) || hasWord(name, "auth", "cert", "cookie", "jwt", "key", "secret", "session", "token")
+}
+
+// hasWord reports whether the name of a header field contains one of the words. It ignores
+// the fields that are known to say nothing about the user.
+func hasWord(name string, words ...string) bool {
+	if name == KeyHeader || name == otherKeyHeader || name == "Sec-Fetch-User" || strings.HasSuffix(name, "User-Agent") {
 		return false
 	}
 	name = strings.ToLower(name)
-	words := []string{"account", "auth", "cert", "client-id", "cookie", "email", "jwt", "key", "secret", "session", "tenant", "token", "user"}
 	return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(name, word) })
 }
 

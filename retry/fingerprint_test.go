@@ -108,3 +108,18 @@ func TestFormsAreComparedByTheirFields(t *testing.T) {
 		}
 	}
 }
+
+func TestUsersBehindOneAuthorization(t *testing.T) {
+	const gateway = "Authorization: Basic gateway"
+	s := &shop{serve: func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Set-Cookie", "session=renewed") }}
+	d := deduplicate(t, s, retry.DeduplicateConfig{})
+
+	post(t.Context(), d, "k1", "tea", gateway, "X-Forwarded-User: alice")
+	require.Equal(t, 422, post(t.Context(), d, "k1", "tea", gateway, "X-Forwarded-User: bob").Code)
+	require.Equal(t, 200, post(t.Context(), d, "k1", "tea", gateway, "X-Forwarded-User: alice").Code)
+
+	post(t.Context(), d, "k2", "tea", gateway, "Cookie: session=alice")
+	require.Empty(t, post(t.Context(), d, "k2", "tea", gateway, "Cookie: session=bob").Header()["Set-Cookie"])
+	require.NotEmpty(t, post(t.Context(), d, "k2", "tea", gateway, "Cookie: session=alice").Header()["Set-Cookie"])
+	require.Equal(t, int64(2), s.orders.Load())
+}

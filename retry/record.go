@@ -11,8 +11,8 @@ import (
 // A record is what a Store has for a key: a claim while the handler runs, and then the
 // response. It is stored as a line of JSON, followed by the body of the response.
 type record struct {
-	// Version is missing in version 1, which has neither Form nor Client. Servers that write
-	// version 1 ignore these three fields, so they can read version 2.
+	// Version is missing in version 1, which has no Form, Client or Session. Servers that write
+	// version 1 ignore these four fields, so they can read version 2.
 	Version int
 	fingerprint
 	Claim string `json:",omitempty"` // a random text; "" if this is a response

@@ -4,9 +4,11 @@ import (
 	"bufio"
 	"context"
 	"errors"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 
 	"github.com/parley-go/parley/internal/httpwrap"
 )
@@ -76,6 +78,13 @@ func (c *headerChange) apply(header http.Header) {
 	for _, name := range c.Removed {
 		delete(header, name)
 	}
+}
+
+// omit takes the new values of a field out of the change.
+func (c *headerChange) omit(field string) {
+	matches := func(name string, _ fieldValues) bool { return strings.EqualFold(name, field) }
+	maps.DeleteFunc(c.Set, matches)
+	maps.DeleteFunc(c.Added, matches)
 }
 
 // size estimates the memory of the change.
