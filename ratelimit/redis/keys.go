@@ -1,6 +1,7 @@
 package redis
 
 import (
+	"context"
 	"crypto/sha256"
 	"fmt"
 	"strings"
@@ -36,6 +37,16 @@ func (s *Store) scriptKeys(key, takeID string) []string {
 	}
 	derived := bucket + reserved + tag
 	return []string{bucket, derived + "owner", derived + "bucket:" + s.id, derived + "take:" + takeID}
+}
+
+// unhashedBucket returns the value that releases 1 and 2, which hash no keys, have left for a
+// bucket, or "". take.lua cannot read it, because it is in another slot of a cluster.
+func (s *Store) unhashedBucket(ctx context.Context, key, bucket string) (string, error) {
+	name := s.config.Prefix + key
+	if name == bucket || strings.Contains(name, reserved) {
+		return "", nil
+	}
+	return s.client.Eval(ctx, "return redis.call('GET', KEYS[1]) or ''", []string{name}).Text()
 }
 
 // sameSlot returns the hash tag that keeps a longer name in the cluster slot of the name it

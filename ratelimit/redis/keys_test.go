@@ -106,6 +106,15 @@ func TestBucketIsSharedWithRelease2(t *testing.T) {
 	}
 }
 
+func TestHashedKeyKeepsItsTokensOfRelease2(t *testing.T) {
+	client := emptyDatabase(t)
+	s := hourly(t, client, 5, redis.Config{})
+	for _, key := range []string{"{}", "a}", strings.Repeat("k", 1025)} {
+		require.NoError(t, client.Eval(t.Context(), readGolden(t, "release2/take.lua"), []string{"ratelimit:default:" + key}, 1, 720_000_000, 5, 3).Err())
+		require.Equal(t, []int{1, 0}, []int{remaining(t, s, key), remaining(t, s, key)})
+	}
+}
+
 func TestGoldenKeys(t *testing.T) {
 	client := emptyDatabase(t)
 	remaining(t, hourly(t, client, 5, redis.Config{}), "k")

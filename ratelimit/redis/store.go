@@ -127,10 +127,10 @@ func gcd(a, b int64) int64 {
 
 // Take takes n tokens of the key, or none if there are too few. If n is 0 or less, it is
 // always allowed and takes nothing. If n is more than the burst, it is never allowed. Of a
-// key with more than 1,024 bytes, only a hash is stored.
+// key with more than 1,024 bytes or with stray braces, only a hash is stored.
 //
-// Take needs one round trip to the Redis server. It returns when ctx ends or after
-// Config.Timeout, whatever the timeouts of the client are.
+// Take needs one round trip to the Redis server, or two for such a key. It returns when ctx
+// ends or after Config.Timeout, whatever the timeouts of the client are.
 //
 // Take returns an error if it could not decide, unless Config.FailOpen is set. Tokens may
 // have been taken nevertheless, if only the answer was lost.
@@ -186,7 +186,11 @@ func (s *Store) run(ctx context.Context, key string, n int) ([]int64, error) {
 	keys := s.scriptKeys(key, rng.Text())
 	resendMillis := s.config.Timeout.Milliseconds() + 1 // the client sends nothing after ctx has ended
 	result, err := detach.Call(ctx, func() ([]int64, error) {
-		return s.script.Run(ctx, s.client, keys, s.unitsPerMicro, s.unitsPerToken, s.config.Burst, n, s.id, resendMillis).Int64Slice()
+		unhashed, err := s.unhashedBucket(ctx, key, keys[0])
+		if err != nil {
+			return nil, err
+		}
+		return s.script.Run(ctx, s.client, keys, s.unitsPerMicro, s.unitsPerToken, s.config.Burst, n, s.id, resendMillis, unhashed).Int64Slice()
 	})
 	if err == nil && len(result) != 3 {
 		err = fmt.Errorf("the script returned %d numbers, want 3", len(result))

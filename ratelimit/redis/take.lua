@@ -13,6 +13,7 @@
 local unitsPerMicro, unitsPerToken = tonumber(ARGV[1]), tonumber(ARGV[2])
 local burst, n = tonumber(ARGV[3]), tonumber(ARGV[4])
 local limitID, resendMillis = ARGV[5], ARGV[6]
+local unhashed = ARGV[7] -- the value of KEYS[1] under its name in releases 1 and 2, or ''
 local size = burst * unitsPerToken
 local clock = redis.pcall('TIME')
 if clock.err then
@@ -23,6 +24,9 @@ local now = clock[1] * 1000000 + clock[2]
 local key, value = KEYS[3], redis.call('GET', KEYS[3])
 if not value and (redis.call('GET', KEYS[2]) or limitID) == limitID then
 	key, value = KEYS[1], redis.call('GET', KEYS[1])
+	if not value and unhashed ~= '' then
+		value = unhashed
+	end
 end
 if redis.call('GET', KEYS[4]) then
 	n = 0
