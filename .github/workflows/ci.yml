@@ -42,4 +42,4 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
-      - run: .ci/run search
+      - run: .ci/run search peers
