@@ -83,7 +83,8 @@ func (c *cleaner) removeRecords(ctx context.Context, s *core.State) (core.CleanF
 				kept[i], err = c.handOver(ctx, v, key)
 				return err
 			}),
-			ctx.Err())
+			ctx.Err(),
+		)
 		if err != nil {
 			return result, err
 		}
