@@ -1,0 +1,82 @@
+package core
+
+import "slices"
+
+// How often the time-out, and the pause between repeated messages, double with the view.
+const (
+	maxTimeoutDoublings = 16
+	maxRepeatDoublings  = 3
+)
+
+// Tick advances the timers.
+func (c *Core) Tick() {
+	pause := c.config.Timeout / 2 << min(c.view, maxRepeatDoublings)
+	if c.watchOldest(); c.oldest != 0 {
+		c.age++
+		c.out.Forward = c.age%pause == 0
+	}
+	if c.viewHasBegun() {
+		c.elapsed++
+	}
+	if c.ticks++; c.ticks%pause == 0 || c.firstVote == 0 {
+		c.repeat()
+	}
+}
+
+func (c *Core) watchOldest() {
+	if oldest := c.host.Oldest(); oldest != c.oldest {
+		c.oldest, c.age = oldest, 0
+	}
+}
+
+// viewHasBegun reports whether the timer of the view runs. It waits for a quorum, because a
+// node that is cut off would otherwise reach views to which the others take ages to follow.
+func (c *Core) viewHasBegun() bool {
+	if c.accepted != nil {
+		return true
+	}
+	if c.view == 0 {
+		return c.number() <= EmptyBatches && c.mayVote()
+	}
+	return c.viewReachedBy(c.quorum) >= c.view
+}
+
+// viewReachedBy returns the highest view that count members have asked for or passed.
+func (c *Core) viewReachedBy(count int) uint64 {
+	views := make([]uint64, 0, MaxMembers)
+	for _, m := range c.received(ViewChange) {
+		if m != nil {
+			views = append(views, m.View)
+		}
+	}
+	if len(views) < count {
+		return 0
+	}
+	slices.Sort(views)
+	return views[len(views)-count]
+}
+
+// changeView leaves the view after a time-out, or if an honest member is in a later one.
+//
+// While a request is overdue, the node leaves view 0 of every batch at once. So a primary cannot
+// stay by deciding other requests. In later views the node accepts a batch without its request,
+// because the overdue requests of different nodes may not fit into one batch.
+func (c *Core) changeView() {
+	view := c.viewReachedBy(Faulty(c.config.Members) + 1)
+	overdue := c.view == 0 && c.age >= c.config.Timeout
+	if overdue || c.elapsed >= c.config.Timeout<<min(c.view, maxTimeoutDoublings) {
+		view = max(view, c.view+1)
+	}
+	if view > c.view {
+		c.save(unsigned(Statement{Kind: ViewChange, Number: c.number(), View: view}))
+		c.broadcast(ViewChange)
+	}
+}
+
+// repeat sends again what may have been lost.
+func (c *Core) repeat() {
+	c.probe()
+	for _, kind := range [...]Kind{ViewChange, Propose, Prepare, Commit} {
+		c.broadcast(kind)
+	}
+}
