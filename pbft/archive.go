@@ -1,0 +1,151 @@
+package pbft
+
+import (
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/pbft/internal/core"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport"
+)
+
+const (
+	keptVotes  = 8         // for checkpoints, because slower members still need them
+	fetchBytes = 512 << 10 // a response ends with the decision that exceeds this
+)
+
+const errNoCheckpoint = transport.Code("pbft: the member does not have this checkpoint")
+
+// An archive has what a node offers to members that are behind. It is safe for concurrent use.
+type archive struct {
+	mu         sync.Mutex
+	checkpoint manifest        // of the newest committed snapshot
+	base       uint64          // the batch before the first of the decisions
+	decisions  []*core.Message // without gaps, up to the last one
+	bytes      int64           // of the decisions
+	votes      []core.Signed   // of this node, for its last checkpoints
+}
+
+// decisionSize estimates the memory of a decision.
+func decisionSize(m *core.Message) int64 {
+	return int64(len(m.Batch.Data) + 72*len(m.Certificate.Votes) + 256)
+}
+
+func (a *archive) add(decision *core.Message) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.decisions, a.bytes = append(a.decisions, decision), a.bytes+decisionSize(decision)
+}
+
+func (a *archive) reset(m manifest) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.checkpoint, a.base, a.decisions, a.bytes = m, m.number, nil, 0
+}
+
+// setCheckpoint removes the decisions up to the previous checkpoint. Within a limit of bytes, it
+// keeps those after the checkpoint that a peer transfers, or else the peer would need another.
+func (a *archive) setCheckpoint(m manifest, transferred uint64, limit int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	removed := 0
+	for ; a.base < a.checkpoint.number && (a.base < transferred || a.bytes > limit); removed++ {
+		a.base, a.bytes = a.base+1, a.bytes-decisionSize(a.decisions[removed])
+	}
+	a.checkpoint, a.decisions = m, slices.Delete(a.decisions, 0, removed)
+}
+
+func (a *archive) summary() (decided, checkpoint uint64, bytes int64) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.base + uint64(len(a.decisions)), a.checkpoint.number, a.bytes
+}
+
+func (a *archive) historyFrom(number uint64) *history {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if number <= a.base {
+		return &history{checkpoint: a.checkpoint}
+	}
+	h, size := new(history), int64(0)
+	for _, m := range a.decisions[min(number-a.base-1, uint64(len(a.decisions))):] {
+		h.decisions = append(h.decisions, *m)
+		if size += decisionSize(m); size > fetchBytes || len(h.decisions) == maxFetched {
+			break
+		}
+	}
+	return h
+}
+
+func (a *archive) addVote(vote core.Signed) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.votes = append(a.votes[max(0, len(a.votes)+1-keptVotes):], vote)
+}
+
+func (a *archive) encodedVote(number uint64) ([]byte, error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, vote := range a.votes {
+		if vote.Number == number {
+			return encode(vote.Code), nil
+		}
+	}
+	return nil, errNoCheckpoint
+}
+
+// servedSnapshots keeps one snapshot open for each peer that transfers one, because a Storage
+// opens only its newest. It is safe for concurrent use.
+type servedSnapshots struct {
+	mu      sync.Mutex
+	open    [core.MaxMembers]*snapshot
+	lastUse [core.MaxMembers]time.Time
+}
+
+func (s *servedSnapshots) piece(storage raft.Storage, member int, f fetch) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.open[member] == nil || s.open[member].number != f.number {
+		newest, err := openSnapshot(storage)
+		if err != nil {
+			return nil, errors.Join(errNoCheckpoint, err)
+		}
+		if newest.number != f.number {
+			newest.close()
+			return nil, errNoCheckpoint
+		}
+		if s.open[member] != nil {
+			s.open[member].close()
+		}
+		s.open[member] = newest
+	}
+	s.lastUse[member] = time.Now()
+	return s.open[member].piece(f.piece)
+}
+
+// oldest returns the lowest number of an open snapshot, or the largest integer.
+func (s *servedSnapshots) oldest() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	number := uint64(math.MaxUint64)
+	for _, open := range s.open {
+		if open != nil {
+			number = min(number, open.number)
+		}
+	}
+	return number
+}
+
+func (s *servedSnapshots) closeIdle(idle time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for member, open := range s.open {
+		if open != nil && time.Since(s.lastUse[member]) >= idle {
+			open.close()
+			s.open[member] = nil
+		}
+	}
+}

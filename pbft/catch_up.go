@@ -1,0 +1,146 @@
+package pbft
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+)
+
+// maxFetchDoublings is how often the time for a fetch doubles after failures, for slow links.
+const maxFetchDoublings = 5
+
+type fetchedHistory struct {
+	history
+	from *peer
+}
+
+func (n *Node) call(ctx context.Context, p *peer, f fetch, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return n.config.Transport.Call(ctx, p.name, n.signer.peerService, encode(f.code))
+}
+
+// fetchFrom asks one peer for the next decisions whenever the loop says so. Each peer has its own
+// goroutine, so that a slow one delays nothing.
+func (n *Node) fetchFrom(p *peer) {
+	doublings := 0
+	for {
+		select {
+		case <-p.fetch:
+		case <-n.ctx.Done():
+			return
+		}
+		decided, _, _ := n.archive.summary()
+		response, err := n.call(n.ctx, p, fetch{kind: fetchDecisions, number: decided + 1}, n.config.Timeout<<doublings)
+		if err != nil {
+			doublings = min(doublings+1, maxFetchDoublings)
+			continue
+		}
+		h := &fetchedHistory{from: p}
+		switch {
+		case decode(response, h.code) != nil || h.checkpoint.number != 0 && !h.checkpoint.isProved(n.signer.keyring):
+			n.count(&n.stats.Rejected, 1)
+		case len(h.decisions) == 0 && h.checkpoint.number == 0:
+			doublings = 0
+		default:
+			select {
+			case n.fetched <- h:
+			case <-n.ctx.Done():
+			}
+		}
+	}
+}
+
+// receiveHistory applies fetched decisions, and asks for more if they were of use.
+func (n *Node) receiveHistory(h *fetchedHistory) error {
+	before := n.core.Last().Number
+	for _, decision := range h.decisions {
+		number := n.core.Last().Number + 1
+		if decision.Number != number {
+			continue
+		}
+		decision.Batch.Data = bytes.Clone(decision.Batch.Data) // or it would keep the whole response
+		n.core.Step(&decision)
+		if err := n.handleOutput(n.core.Take()); err != nil {
+			return err
+		}
+		if n.core.Last().Number < number {
+			break
+		}
+	}
+	if n.core.Last().Number > before {
+		signal(h.from.fetch)
+	}
+	if h.checkpoint.number > n.offered.number {
+		n.offered = h.checkpoint
+	}
+	return nil
+}
+
+// startTransfer fetches the newest checkpoint that was offered, if the node needs it.
+func (n *Node) startTransfer() error {
+	if n.offered.number <= n.core.Last().Number || n.isTransferring() {
+		return nil
+	}
+	if n.job != nil {
+		if err := n.finishJob(); err != nil {
+			return err
+		}
+	}
+	// The first record only provides an index above those of all earlier snapshots.
+	job := &snapshotJob{manifest: n.offered, index: n.log.repeatFirstVote(), transfer: true}
+	n.log.repeatFirstVote()
+	if err := n.log.flush(); err != nil {
+		return err
+	}
+	n.offered = manifest{}
+	n.startJob(job, func(ctx context.Context, write func([]byte) error) error {
+		return n.fetchPieces(ctx, &job.manifest, write)
+	})
+	return nil
+}
+
+func (n *Node) isTransferring() bool { return n.job != nil && n.job.transfer }
+
+// fetchPieces checks each piece before it writes it. It stays with a peer until a piece is late.
+// It leaves out peers that lack the checkpoint or have sent a bad piece.
+func (n *Node) fetchPieces(ctx context.Context, m *manifest, write func([]byte) error) error {
+	peers, failures, timeout := slices.Clone(n.peers), 0, n.config.Timeout
+	for i := 0; i < len(m.pieces); {
+		p := peers[0]
+		piece, err := n.call(ctx, p, fetch{fetchPiece, m.number, i}, timeout)
+		switch {
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case err == nil && sha256.Sum256(piece) == m.pieces[i]:
+			if err := write(piece); err != nil {
+				return err
+			}
+			i, failures = i+1, 0
+			continue
+		case err == nil:
+			n.count(&n.stats.Rejected, 1)
+			peers, err = peers[1:], errors.New("wrong hash")
+		case errors.Is(err, errNoCheckpoint):
+			peers = peers[1:]
+		default:
+			peers = append(peers[1:], p)
+			if failures++; failures%len(peers) == 0 {
+				timeout = min(2*timeout, n.config.Timeout<<maxFetchDoublings)
+			}
+		}
+		// If only f peers are left, all of them may be faulty, and the others have moved on.
+		attempts := len(peers) * (maxFetchDoublings + 1)
+		if len(peers) < n.signer.witnesses() {
+			attempts = 2 * len(peers)
+		}
+		if failures >= attempts {
+			return fmt.Errorf("no member has sent piece %d; %s: %w", i, p.name, err)
+		}
+	}
+	return nil
+}

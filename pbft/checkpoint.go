@@ -1,0 +1,196 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/pbft/internal/core"
+	"github.com/parley-go/parley/raft"
+)
+
+// A snapshotJob saves a snapshot in the background: the node's own, or one that it transfers from
+// its peers. A node runs one at a time, so that a higher index always means a later batch.
+type snapshotJob struct {
+	manifest manifest
+	index    uint64 // in the log
+	transfer bool
+	cancel   context.CancelFunc
+	written  chan struct{} // closed when the node's own state is written
+	done     chan struct{}
+	err      error
+}
+
+// startJob runs fill, which writes the body and completes the manifest, and then commits. If the
+// snapshot cannot be created, fill gets a write function that fails.
+func (n *Node) startJob(job *snapshotJob, fill func(ctx context.Context, write func([]byte) error) error) {
+	ctx, cancel := context.WithCancel(n.ctx)
+	job.cancel, job.done, n.job = cancel, make(chan struct{}), job
+	n.running.Go(func() {
+		defer close(job.done)
+		defer cancel()
+		w, err := n.config.Storage.CreateSnapshot(raft.SnapshotInfo{Index: job.index, Term: term})
+		if err != nil {
+			job.err = fill(ctx, func([]byte) error { return err })
+			return
+		}
+		write := func(data []byte) error {
+			_, err := w.Write(data)
+			return errors.Join(err, ctx.Err())
+		}
+		if err = fill(ctx, write); err == nil {
+			err = write(encodeTrailer(job.manifest.code))
+		}
+		if err == nil {
+			err = w.Commit()
+		}
+		if err != nil {
+			job.err = errors.Join(err, w.Abort())
+		}
+	})
+}
+
+// finishJob ends the job. If its snapshot is committed, the node uses it and shortens the log.
+func (n *Node) finishJob() error {
+	job := n.job
+	job.cancel()
+	<-job.done
+	n.job = nil
+	if job.err != nil {
+		if !errors.Is(job.err, context.Canceled) {
+			n.setSnapshotProblem(job.manifest.number, job.err)
+		}
+		return nil
+	}
+	if job.manifest.number > n.core.Last().Number {
+		last, err := n.restore()
+		if err != nil {
+			return err
+		}
+		n.core.SkipTo(last)
+		n.count(&n.stats.Transfers, 1)
+	} else {
+		n.archive.setCheckpoint(job.manifest, n.served.oldest(), 4*int64(n.config.CheckpointBytes))
+		n.count(&n.stats.Checkpoints, 1)
+	}
+	n.setSnapshotProblem(job.manifest.number, n.config.Storage.Compact(job.index))
+	return nil
+}
+
+// checkpointIsDue takes the bytes of all batches up to and including the decision.
+func (n *Node) checkpointIsDue(decision *core.Message, total uint64) bool {
+	before, period := total-uint64(len(decision.Batch.Data)), uint64(n.config.CheckpointBytes)
+	return decision.Number%uint64(n.config.CheckpointBatches) == 0 || before/period != total/period
+}
+
+// startCheckpoint takes a snapshot after the decision that has this index in the log.
+func (n *Node) startCheckpoint(last core.Position, index uint64) error {
+	if job := n.job; job != nil {
+		if job.manifest.number > last.Number {
+			return nil
+		}
+		if !job.transfer {
+			// If nodes with slow snapshots skipped some, they might never sign the same one.
+			<-job.written
+			select {
+			case <-job.done:
+			case <-time.After(n.config.Timeout / 4):
+			}
+		}
+		if err := n.finishJob(); err != nil {
+			return err
+		}
+	}
+	n.log.repeatFirstVote()
+	if err := n.log.flush(); err != nil {
+		return err
+	}
+	writeState, err := n.config.StateMachine.Snapshot()
+	if err != nil {
+		n.setSnapshotProblem(last.Number, err)
+		return nil
+	}
+	own := encodeTrailer((&nodeState{last.Author, n.totals, n.pool.sessions}).code)
+	job := &snapshotJob{manifest: manifest{number: last.Number, decision: last.Certificate}, index: index, written: make(chan struct{})}
+	n.startJob(job, func(ctx context.Context, write func([]byte) error) error {
+		err := writeBody(&pieceWriter{manifest: &job.manifest, write: write}, writeState, own)
+		if close(job.written); err != nil {
+			return err
+		}
+		return n.collectVotes(ctx, &job.manifest)
+	})
+	return nil
+}
+
+func writeBody(w *pieceWriter, writeState func(io.Writer) error, own []byte) error {
+	if err := writeState(w); err != nil {
+		return err
+	}
+	if _, err := w.Write(own); err != nil {
+		return err
+	}
+	return w.flush()
+}
+
+func (n *Node) vote(s core.Statement) core.Signed {
+	return core.Signed{Statement: s, Vote: core.Vote{From: n.self, Signature: n.signer.Sign(s)}}
+}
+
+// collectVotes waits until f+1 members have signed the same snapshot as this node.
+func (n *Node) collectVotes(ctx context.Context, m *manifest) error {
+	own := n.vote(m.statement())
+	n.archive.addVote(own)
+	m.votes = []core.Vote{own.Vote}
+
+	var asking sync.WaitGroup
+	defer asking.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	votes := make(chan core.Signed, len(n.peers))
+	for _, p := range n.peers {
+		asking.Go(func() { n.askForVote(ctx, p, own.Number, votes) })
+	}
+	var differing []string
+	for len(m.votes) < n.signer.witnesses() {
+		select {
+		case vote := <-votes:
+			if vote.Statement == own.Statement {
+				m.votes = append(m.votes, vote.Vote)
+			} else if differing = append(differing, n.signer.names[vote.From]); len(differing) == n.signer.witnesses() {
+				slices.Sort(differing)
+				return fmt.Errorf("the snapshot differs from those of %q, so the log grows: equal states must give equal bytes", differing)
+			}
+		case <-ctx.Done():
+			return errors.New("too few members have signed it, so the log grows: CheckpointBatches and CheckpointBytes must be the same on all")
+		}
+	}
+	return nil
+}
+
+func (n *Node) askForVote(ctx context.Context, p *peer, number uint64, votes chan<- core.Signed) {
+	for delay := n.config.Timeout / 100; ; delay = min(2*delay, n.config.Timeout) {
+		var vote core.Signed
+		response, err := n.call(ctx, p, fetch{kind: fetchVote, number: number}, n.config.Timeout+4*delay)
+		if err == nil && decode(response, vote.Code) == nil && vote.From == p.member && n.signer.Verify(vote.Statement, vote.Vote) {
+			votes <- vote
+			return
+		}
+		if !sleep(ctx, delay) {
+			return
+		}
+	}
+}
+
+// sleep reports whether the time has passed before ctx has ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-ctx.Done():
+		return false
+	}
+}

@@ -1,0 +1,153 @@
+package pbft
+
+import (
+	"math"
+	"runtime"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/pbft/internal/core"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+func TestLogStaysShort(t *testing.T) {
+	s := setup{configure: func(_ string, config *Config) { config.CheckpointBytes = 3000 }}
+	simulate(t, s, func(c *cluster) {
+		c.propose(15, strings.Repeat("x", 1000))
+		time.Sleep(time.Second)
+		for name, n := range c.nodes {
+			state, err := c.disks[name].Load()
+			c.NoError(err)
+			c.Less(len(state.Entries), 12)
+			c.Less(n.Status().LogBytes, int64(10_000))
+			c.Empty(n.Status().Problem)
+		}
+		c.crash(c.names...)
+		c.start("a", "b", "c") // they still know that they may vote
+		c.Equal("15001", string(c.propose(1, "y").Result))
+	})
+}
+
+func TestIdleGroupRestoresANode(t *testing.T) {
+	simulate(t, setup{checkpoints: 3}, func(c *cluster) {
+		c.propose(4, "x")
+		time.Sleep(time.Minute)
+		c.replaceDisk("d")
+		c.ready("d")
+		c.NotZero(c.nodes["d"].Stats().Transfers)
+		c.crash("c", "d")
+		c.start("d")
+		c.propose(1, "y") // needs the vote of d
+		c.expect("xxxxy")
+	})
+}
+
+func TestNodeThatCaughtUpKnowsThePrimary(t *testing.T) {
+	simulate(t, setup{checkpoints: 1}, func(c *cluster) {
+		c.Partition([]string{"a"}, []string{"b", "c", "d", "ann"})
+		c.propose(3, "x")
+		time.Sleep(time.Second)
+		c.Heal()
+		c.expect("xxx")
+		c.EqualValues(1, c.nodes["a"].Stats().Transfers)
+		c.crash("d")
+		c.propose(1, "y")
+		c.Equal("b", c.nodes["a"].Status().Primary)
+		c.Zero(c.nodes["a"].Stats().ViewChanges)
+	})
+}
+
+func isFetch(service string, request []byte, kind fetchKind) (f fetch, ok bool) {
+	ok = service == "pbft-peer/test" && decode(request, f.code) == nil && f.kind == kind
+	return f, ok
+}
+
+func TestOneBadPieceCostsOnePiece(t *testing.T) {
+	for _, spoil := range []func([]byte){func(piece []byte) { piece[0]++ }, func([]byte) { time.Sleep(10 * time.Second) }} {
+		var pieces atomic.Int32
+		s := setup{checkpoints: 1, taps: map[string]tap{}}
+		for _, name := range []string{"a", "b", "c"} {
+			s.taps[name] = tap{answer: func(service string, request, response []byte) []byte {
+				if f, ok := isFetch(service, request, fetchPiece); ok {
+					if pieces.Add(1); name == "a" && f.piece > 0 {
+						spoil(response)
+					}
+				}
+				return response
+			}}
+		}
+		simulate(t, s, func(c *cluster) {
+			state := strings.Repeat("x", 2*pieceSize)
+			c.Partition([]string{"d"}, []string{"a", "b", "c", "ann"})
+			c.propose(1, state)
+			time.Sleep(time.Second)
+			c.Heal()
+			c.expect(state)
+			c.EqualValues(3+1, pieces.Load())
+		})
+	}
+}
+
+func TestSlowTransferEndsWhileTheGroupWorks(t *testing.T) {
+	simulate(t, setup{checkpoints: 4}, func(c *cluster) {
+		c.propose(1, strings.Repeat("x", 2*pieceSize))
+		c.propose(6, "y")
+		for _, name := range c.names[:3] {
+			c.Link(name, "d").Set(sim.Faults{Bandwidth: 200_000})
+		}
+		c.replaceDisk("d")
+		for i := 0; !c.nodes["d"].Status().Ready; i++ {
+			c.Less(i, 60, "%+v", c.nodes["d"].Status())
+			c.propose(1, "y")
+			time.Sleep(400 * time.Millisecond)
+		}
+		c.EqualValues(1, c.nodes["d"].Stats().Transfers)
+	})
+}
+
+func TestSnapshotInMapOrderIsReported(t *testing.T) {
+	s := setup{checkpoints: 4, configure: func(name string, config *Config) { config.StateMachine = &text{snapshotSuffix: name} }}
+	simulate(t, s, func(c *cluster) {
+		c.propose(4, "x")
+		time.Sleep(time.Second)
+		c.Contains(c.nodes["a"].Status().Problem, "equal states must give equal bytes")
+		c.Zero(c.nodes["a"].Status().Checkpoint)
+		c.replaceDisk("d")
+		c.expect("xxxx")
+	})
+}
+
+func TestClaimedSnapshotSizeAllocatesNothing(t *testing.T) {
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for _, size := range []int64{pieceSize * maxPieces, math.MaxInt64, -1} {
+		claim := manifest{number: 1, size: size}
+		require.Error(t, decode(encode(claim.code), new(manifest).code))
+	}
+	runtime.ReadMemStats(&after)
+	require.Less(t, after.TotalAlloc-before.TotalAlloc, uint64(1<<20))
+
+	// A well-formed claim, with a real decision but only the liar's signature, starts no transfer.
+	liar := tap{answer: func(service string, request, response []byte) []byte {
+		var h history
+		if _, ok := isFetch(service, request, fetchDecisions); !ok || decode(response, h.code) != nil || len(h.decisions) == 0 {
+			return response
+		}
+		claim := manifest{number: h.decisions[0].Number, size: 100 * pieceSize, pieces: make([]core.Digest, 100), decision: h.decisions[0].Certificate}
+		vote := core.Vote{From: 0, Signature: signerOf("a").Sign(claim.statement())}
+		claim.votes = []core.Vote{vote, vote}
+		return encode((&history{checkpoint: claim}).code)
+	}}
+	simulate(t, setup{taps: map[string]tap{"a": liar}}, func(c *cluster) {
+		c.Cut("b", "d")
+		c.Cut("c", "d")
+		c.propose(1, "x")
+		time.Sleep(2 * time.Second)
+		c.NotZero(c.nodes["d"].Stats().Rejected)
+		c.NotContains(c.nodes["d"].Status().Problem, "checkpoint")
+	})
+}

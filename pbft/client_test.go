@@ -1,0 +1,165 @@
+package pbft
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+)
+
+func TestWaitingCommandsShareABatch(t *testing.T) {
+	simulate(t, setup{}, func(c *cluster) {
+		var callers errgroup.Group
+		receipts := make([]Receipt, maxOperations+7)
+		clients, ctx := []*Client{c.ann, c.connect("bob"), c.nodes["b"].client}, c.within(time.Minute)
+		for i := range receipts {
+			callers.Go(func() (err error) {
+				receipts[i], err = clients[max(0, 2-i)].Propose(ctx, []byte("x"))
+				return err
+			})
+		}
+		c.NoError(callers.Wait())
+		c.expect(strings.Repeat("x", len(receipts)))
+		c.Less(c.nodes["a"].Status().Decided, uint64(15))
+		for i, r := range receipts {
+			c.Equal(fmt.Sprint(r.Index), string(r.Result))
+			if i%100 < 2 {
+				c.NoError(c.group.Verify([]byte("x"), r))
+			}
+		}
+	})
+}
+
+func TestReceiptProvesNothingElse(t *testing.T) {
+	simulate(t, setup{}, func(c *cluster) {
+		good, command := c.propose(1, "x"), []byte("x")
+		c.ErrorIs(c.group.Verify([]byte("y"), good), ErrBadReceipt)
+		c.ErrorIs(Group{Name: "other", Members: c.group.Members}.Verify(command, good), ErrBadReceipt)
+		c.ErrorIs(groupOf(5).Verify(command, good), ErrBadReceipt)
+		for name, spoil := range map[string]func(*Receipt, *proof){
+			"index":      func(r *Receipt, _ *proof) { r.Index++ },
+			"result":     func(r *Receipt, _ *proof) { r.Result = nil },
+			"batch":      func(_ *Receipt, p *proof) { p.number++ },
+			"path":       func(_ *Receipt, p *proof) { p.path = nil },
+			"one vote":   func(_ *Receipt, p *proof) { p.votes = p.votes[:1] },
+			"vote twice": func(_ *Receipt, p *proof) { p.votes[1] = p.votes[0] },
+			"no member":  func(_ *Receipt, p *proof) { p.votes[1].From = 4 },
+		} {
+			r, p := good, new(proof)
+			c.NoError(decode(r.Proof, p.code))
+			spoil(&r, p)
+			r.Proof = encode(p.code)
+			c.ErrorIs(c.group.Verify(command, r), ErrBadReceipt, name)
+		}
+
+		r, i, err := c.ann.do(c.within(time.Minute), operation{query: true})
+		c.NoError(err)
+		p := proof{r.number, append(r.tree.path(i), r.path...), r.votes}
+		c.ErrorIs(c.group.Verify(nil, Receipt{r.first, r.results[i].data, encode(p.code)}), ErrBadReceipt, "a query is no command")
+	})
+}
+
+func TestErrorsOfAClient(t *testing.T) {
+	simulate(t, setup{}, func(c *cluster) {
+		ctx := c.within(time.Minute)
+		_, err := c.ann.Propose(ctx, make([]byte, MaxCommand+1))
+		c.ErrorIs(err, ErrTooLarge)
+		_, err = c.ann.Query(ctx, []byte("?"))
+		c.EqualError(err, "pbft: query: unknown query")
+		_, err = c.ann.Query(ctx, []byte("name"))
+		c.ErrorIs(err, errResultsDiffer)
+
+		c.propose(2, strings.Repeat("x", MaxCommand))
+		answer, err := c.ann.Query(ctx, nil)
+		c.NoError(err)
+		c.Equal(largeResults, len(answer))
+		c.propose(1, "x")
+		_, err = c.ann.Query(ctx, nil)
+		c.ErrorIs(err, ErrResultDropped)
+
+		c.group.Clients["eve"] = publicOf("eve") // the nodes have their own copy
+		_, err = c.connect("eve").Propose(ctx, nil)
+		c.ErrorIs(err, ErrInvalid)
+		c.NotErrorIs(err, ErrUncertain)
+
+		c.NoError(c.ann.Close())
+		_, err = c.ann.Propose(ctx, nil)
+		c.ErrorIs(err, ErrClosed)
+	})
+}
+
+func TestOldRequestAfterAllHaveRestarted(t *testing.T) {
+	for _, checkpoints := range []int{2, 1000} {
+		simulate(t, setup{checkpoints: checkpoints}, func(c *cluster) {
+			send := func(r *request) ([]byte, error) {
+				return c.ann.transport.Call(c.within(time.Minute), "a", "pbft/test", encode(r.code))
+			}
+			first, second := requestOf("bob", 1, 1, "1"), requestOf("bob", 1, 2, "2")
+			_, err := send(first)
+			c.NoError(err)
+			before, err := send(second)
+			c.NoError(err)
+			c.propose(1, "x")
+			c.pass(time.Second)
+			c.crash(c.names...)
+			c.start(c.names...)
+
+			after, err := send(second)
+			c.NoError(err)
+			c.True(bytes.Equal(before, after))
+			_, err = send(first)
+			c.ErrorContains(err, "later request")
+
+			// A faulty primary proposes them again.
+			c.ready(c.names...)
+			inject(c.nodes["a"], first, second, second)
+			c.propose(1, "y")
+			c.expect("12xy")
+		})
+	}
+}
+
+func TestEvictedSessionIsNeverAppliedAgain(t *testing.T) {
+	var table sessionTable
+	other := &request{key: publicKey{1}}
+	table.begin(other, 1)
+	for i := range uint64(3 * maxSessions) {
+		table.begin(&request{session: i, after: i}, i+1)
+		for j := range i + 1 {
+			if state, _ := table.lookup(&request{session: j, after: j}); state == fresh {
+				t.Fatalf("request %d is new after request %d", j, i)
+			}
+		}
+	}
+	require.Len(t, table[0].sessions, maxSessions)
+	state, _ := table.lookup(other)
+	require.Equal(t, applied, state)
+}
+
+func TestClientContinuesAfterItsSessionWasEvicted(t *testing.T) {
+	simulate(t, setup{}, func(c *cluster) {
+		evict := func() {
+			var others []*request
+			for i := range uint64(maxSessions + 1) {
+				decided := c.nodes["a"].Status().Decided
+				others = append(others, &request{session: decided<<8 + i, after: decided})
+				others[i].sign(c.ann.signer)
+			}
+			inject(c.nodes["a"], others...)
+			c.pass(time.Second)
+		}
+		c.propose(1, "x")
+		evict()
+		_, err := c.ann.Propose(c.within(time.Minute), []byte("refused"))
+		c.ErrorIs(err, errExpired)
+		c.propose(1, "y")
+		evict()
+		c.pass(renewAfter)
+		c.propose(1, "z")
+		c.expect("xyz")
+	})
+}

@@ -1,0 +1,61 @@
+package pbft
+
+import (
+	"cmp"
+	"crypto/ed25519"
+	"fmt"
+	"time"
+
+	"github.com/parley-go/parley/internal/validate"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport"
+)
+
+// Config configures a Node. The first five fields are required.
+type Config struct {
+	// Group must be the same on all members.
+	Group Group
+	// Key is the private key of the member that has the name of the Transport.
+	Key ed25519.PrivateKey
+	// Transport connects members and clients. Close it after the node.
+	Transport transport.Transport
+	// Storage saves votes, decisions and snapshots. Use raft/wal, and close it after the node.
+	// A Storage with the data of a Raft node is refused.
+	Storage raft.Storage
+	// StateMachine is the replicated state. To answer Client.Query, it must be a raft.Querier.
+	StateMachine raft.StateMachine
+
+	// Timeout is how long the oldest request may wait before the node asks for another
+	// primary. It doubles with each primary that fails on the same batch. Set it well above
+	// the time for two batches, each with three one-way delays, three syncs and Apply.
+	// Default 1 s; from 10 ms to 1 h.
+	Timeout time.Duration
+	// CheckpointBatches and CheckpointBytes say after how many batches, and after how many
+	// bytes of batches, the members write a snapshot and shorten their logs. They must be the
+	// same on all members. A node keeps the batches of about two such periods in memory.
+	// Defaults 4096 and 64 MiB.
+	CheckpointBatches, CheckpointBytes int
+}
+
+func (c *Config) validateAndSetDefaults(s *signer) error {
+	c.Timeout = cmp.Or(c.Timeout, time.Second)
+	c.CheckpointBatches = cmp.Or(c.CheckpointBatches, 4096)
+	c.CheckpointBytes = cmp.Or(c.CheckpointBytes, 64<<20)
+	_, durable := c.StateMachine.(raft.DurableStateMachine)
+
+	check := validate.New(ErrInvalid, "Config")
+	check.Field(c.Transport != nil, "Transport", nil, "set")
+	check.Field(c.Storage != nil, "Storage", nil, "set")
+	check.Field(c.StateMachine != nil, "StateMachine", nil, "set")
+	check.Field(!durable, "StateMachine", "a raft.DurableStateMachine", "one that is empty at Start")
+	check.Field(c.Timeout >= 10*time.Millisecond && c.Timeout <= time.Hour, "Timeout", c.Timeout, "from 10ms to 1h")
+	check.Field(c.CheckpointBatches > 0, "CheckpointBatches", c.CheckpointBatches, "at least 1")
+	check.Field(c.CheckpointBytes > 0, "CheckpointBytes", c.CheckpointBytes, "at least 1")
+	if c.Transport != nil {
+		name := c.Transport.Local()
+		key, member := c.Group.Members[name]
+		check.Field(member, "Transport", fmt.Sprintf("named %q", name), fmt.Sprintf("one of %q", s.names))
+		check.Field(!member || publicKey(key) == s.public, "Key", "another key", fmt.Sprintf("that of member %q", name))
+	}
+	return check.Err()
+}

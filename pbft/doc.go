@@ -1,0 +1,55 @@
+// Package pbft replicates a state machine so that it stays right while some nodes lie.
+//
+// A group has 4 to 31 fixed members, each with its own key. Of n members, f = (n-1)/3 may be
+// faulty in any way: 1 of 4, 2 of 7. A node uses the StateMachine and Storage of package raft.
+//
+//	group := pbft.Group{Name: "ledger", Members: memberKeys, Clients: clientKeys}
+//	node, err := pbft.Start(pbft.Config{Group: group, Key: key, Transport: t, Storage: log, StateMachine: ledger})
+//	...
+//	client, err := pbft.Connect(t, group, clientKey) // trusts no single node
+//	receipt, err := client.Propose(ctx, command)
+//	...
+//	err = group.Verify(command, receipt) // anybody, later, without a network
+//
+// This package has had no security audit.
+//
+// # When raft is the better choice
+//
+// Use pbft if the members belong to parties that do not trust each other, or if a third party
+// needs proof of a result. If one team runs all nodes, use raft: an intruder or a bug usually
+// reaches all of them. Raft needs three nodes, is faster, can change its members, and reads
+// without writing to the log.
+//
+// # Guarantees
+//
+// With at most f faulty members, the honest ones apply the same commands in the same order, each
+// once, and only commands that a key of the Group has signed. A [Receipt] proves a command and
+// its result. Progress needs a quorum of honest members that reach each other in time: 3 of 4,
+// 4 of 5, 4 of 6, 5 of 7. A primary that is silent, lies or passes over a client is replaced.
+//
+// # The state machine
+//
+//   - Results, answers to queries, and snapshots must have the same bytes on all nodes. Sort the
+//     keys of maps. If snapshots differ, the log grows, and [Status] says so.
+//   - Every client and every member can propose any bytes. Refuse a bad command in its Result,
+//     because an error from Apply stops every node. Apply does not learn the sender. If rights
+//     differ, put a signature into the command.
+//   - It must be empty at Start. A raft.DurableStateMachine is refused.
+//
+// # What to know
+//
+// A node with an empty disk needs answers from a quorum of the other members. So a new group of
+// four starts when all four run. Such a node counts among the f until [Node.Ready] returns. If
+// more than f disks are lost at once, the group may stop for good. Never start a node from a
+// backup, because it could vote twice. Give it an empty disk.
+//
+// A primary chooses the order of commands, and it stays if it is just fast enough. So a faulty one
+// can slow the group down to one request for each [Config.Timeout].
+//
+// Use transport/tcp with TLS. Without it, an outsider can read commands and stop progress. The
+// transport must carry messages of transport.DefaultMaxMessage bytes.
+//
+// # Sources
+//
+// Castro and Liskov, "Practical Byzantine Fault Tolerance", 1999.
+package pbft

@@ -1,0 +1,33 @@
+package pbft
+
+import (
+	"errors"
+
+	"github.com/parley-go/parley/transport"
+)
+
+// The errors of this package. Use errors.Is to recognize them.
+var (
+	// ErrInvalid means that a Group, a key or a field of Config cannot be used.
+	ErrInvalid = errors.New("pbft: invalid")
+	// ErrClosed means that the node or the client is closed.
+	ErrClosed = errors.New("pbft: closed")
+	// ErrFailed means that the node has stopped after an error of its Storage or StateMachine.
+	ErrFailed = errors.New("pbft: node failed")
+	// ErrTooLarge means that a command has more than MaxCommand bytes. It was not sent.
+	ErrTooLarge = errors.New("pbft: command too large")
+	// ErrUncertain means that a command may have been applied, or may still be applied.
+	ErrUncertain = errors.New("pbft: outcome of the command unknown")
+	// ErrResultDropped means that a command was applied, but its result was too large.
+	ErrResultDropped = errors.New("pbft: applied, but the result is too large")
+	// ErrBadReceipt means that a receipt does not prove the command and the result.
+	ErrBadReceipt = errors.New("pbft: bad receipt")
+)
+
+var (
+	errMalformed     = errors.New("pbft: malformed data")
+	errExpired       = errors.New("pbft: session expired, because more than 64 clients use its key")
+	errResultsDiffer = errors.New("pbft: the results of the members differ: Apply and Query must be deterministic")
+)
+
+const errUnauthorized = transport.Code("pbft: the key is not in the member's Group, or the Groups differ")

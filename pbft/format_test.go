@@ -1,0 +1,152 @@
+package pbft
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"flag"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/pbft/internal/core"
+	"github.com/parley-go/parley/raft"
+)
+
+var create = flag.Bool("create", false, "write the golden files that do not exist")
+
+func golden(t *testing.T, name string, content func() []byte) []byte {
+	path := filepath.Join("testdata", "release3", name)
+	data, err := os.ReadFile(path)
+	if *create && errors.Is(err, fs.ErrNotExist) {
+		data = content()
+		err = os.WriteFile(path, data, 0o644)
+	}
+	require.NoError(t, err)
+	return data
+}
+
+// A sample is a value in which all fields differ, and a way to make an empty one.
+type sample struct {
+	value format
+	empty func() format
+}
+
+func samples() map[string]sample {
+	votes := []core.Vote{{From: 1, Signature: core.Signature{2}}, {From: 3, Signature: core.Signature{4}}}
+	certificate := core.Certificate{View: 5, Digest: core.Digest{6}, Votes: votes}
+	message := func(kind core.Kind) *core.Message {
+		s := core.Statement{Kind: kind, Number: 7, View: 8, Prepared: 9, Digest: core.Digest{10}}
+		signed := core.Signed{Statement: s, Vote: core.Vote{From: 1, Signature: signerOf("b").Sign(s)}}
+		return &core.Message{Signed: signed, Batch: &core.Batch{Author: 11, Data: []byte("data")}, Certificate: certificate, Changes: []core.Signed{signed}}
+	}
+	q := request{session: 12, seq: 13, after: 14, operations: []operation{{false, []byte("command")}, {true, []byte("query")}, {}}}
+	q.sign(signerOf("ann"))
+	r := reply{true, 15, 16, []result{{succeeded, []byte("result")}, {failed, []byte("error")}, {dropped, nil}}, []core.Digest{{17}}}
+	m := manifest{18, 19, []core.Digest{{20}}, votes, certificate}
+	table := sessionTable{{publicKey{21}, 22, []*session{{23, 24, core.Digest{25}, r, requestTree(&q, &r).root()}}}}
+	all := map[string]sample{
+		"request":         {q.code, func() format { return new(request).code }},
+		"batch":           {(&batch{q, q}).code, func() format { return new(batch).code }},
+		"reply":           {(&signedReply{r, core.Signature{26}}).code, func() format { return new(signedReply).code }},
+		"proof":           {(&proof{27, r.path, votes}).code, func() format { return new(proof).code }},
+		"manifest":        {m.code, func() format { return new(manifest).code }},
+		"checkpoint-vote": {(&core.Signed{Statement: m.statement(), Vote: votes[0]}).Code, func() format { return new(core.Signed).Code }},
+		"node-state":      {(&nodeState{28, totals{29, 30}, table}).code, func() format { return new(nodeState).code }},
+		"history":         {(&history{[]core.Message{*message(core.Decision)}, m}).code, func() format { return new(history).code }},
+	}
+	for name, kind := range map[string]fetchKind{"decisions": fetchDecisions, "vote": fetchVote, "piece": fetchPiece} {
+		all["fetch-"+name] = sample{(&fetch{kind, 31, 32}).code, func() format { return new(fetch).code }}
+	}
+	for name, kind := range map[string]core.Kind{
+		"propose": core.Propose, "prepare": core.Prepare, "commit": core.Commit, "view-change": core.ViewChange,
+		"decision": core.Decision, "probe": core.Probe, "report": core.Report, "first-vote": core.FirstVote,
+	} {
+		all["message-"+name] = sample{message(kind).Code, func() format { return new(core.Message).Code }}
+	}
+	return all
+}
+
+func TestFormatsMatchTheGoldenFiles(t *testing.T) {
+	for name, s := range samples() {
+		data := golden(t, name+".bin", func() []byte { return encode(s.value) })
+		require.Equal(t, data, encode(s.value), name)
+		decoded := s.empty()
+		require.NoError(t, decode(data, decoded), name)
+		require.Equal(t, data, encode(decoded), name)
+		for size := range data {
+			require.Error(t, decode(data[:size], s.empty()), name)
+		}
+		data[0]++
+		require.ErrorIs(t, decode(data, s.empty()), raft.ErrVersion, name)
+	}
+}
+
+// storedNode is all that a node has saved, and a receipt of its group.
+type storedNode struct {
+	Identity      raft.Identity
+	SnapshotIndex uint64
+	Snapshot      []byte
+	Entries       []raft.Entry
+	Receipt       Receipt
+}
+
+func recordNode(t *testing.T) (data []byte) {
+	simulate(t, setup{checkpoints: 8}, func(c *cluster) {
+		stored := storedNode{Receipt: c.propose(5, "x")}
+		c.pass(time.Second)
+		stored.Identity, _ = c.disks["a"].Identify(raft.Identity{})
+		state, _ := c.disks["a"].Load()
+		r, err := c.disks["a"].OpenSnapshot()
+		c.NoError(err)
+		stored.SnapshotIndex, stored.Entries = state.Snapshot.Index, state.Entries
+		stored.Snapshot, _ = readAt(r, 0, r.Size())
+		data, _ = json.MarshalIndent(stored, "", "\t")
+	})
+	return data
+}
+
+func TestStoredNodeAndReceiptOfRelease3(t *testing.T) {
+	var stored storedNode
+	require.NoError(t, json.Unmarshal(golden(t, "node.json", func() []byte { return recordNode(t) }), &stored))
+	require.NoError(t, groupOf(4).Verify([]byte("x"), stored.Receipt))
+
+	config := loneConfig(t)
+	config.Storage.Identify(stored.Identity)
+	w, _ := config.Storage.CreateSnapshot(raft.SnapshotInfo{Index: stored.SnapshotIndex, Term: 1})
+	w.Write(stored.Snapshot)
+	require.NoError(t, w.Commit())
+	require.NoError(t, config.Storage.Save(raft.Batch{ResetTo: stored.Entries[0].Index, Entries: stored.Entries}))
+	n, err := Start(config)
+	require.NoError(t, err)
+	require.NoError(t, n.Close())
+	require.Equal(t, "xxxxx", config.StateMachine.(*text).String())
+	require.NotZero(t, n.Stats().Commands, "some come from the log")
+	require.True(t, n.core.Ready())
+
+	stored.Entries[0].Data[0]++
+	_, err = Start(config)
+	require.ErrorIs(t, err, raft.ErrVersion)
+}
+
+func FuzzDecoders(f *testing.F) {
+	all := samples()
+	for _, s := range all {
+		f.Add(encode(s.value))
+	}
+	f.Add(encodeTrailer(all["manifest"].value))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		for name, s := range all {
+			if first, second := s.empty(), s.empty(); decode(data, first) == nil {
+				require.NoError(t, decode(encode(first), second), name)
+				require.Equal(t, encode(first), encode(second), name)
+			}
+		}
+		readTrailer(bytes.NewReader(data), int64(len(data)), new(manifest).code)
+		new(recordLog).read(raft.State{Entries: []raft.Entry{{Index: 1, Data: data}}}, 6)
+	})
+}

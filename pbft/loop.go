@@ -1,0 +1,118 @@
+package pbft
+
+import (
+	"time"
+
+	"github.com/parley-go/parley/pbft/internal/core"
+)
+
+const (
+	ticksPerTimeout = 10
+	// servedTimeouts is how long a snapshot stays open after a peer has fetched a piece.
+	servedTimeouts = 60
+)
+
+// run is the loop of the node. It alone calls the core, saves the log and applies commands.
+func (n *Node) run() error {
+	ticker := time.NewTicker(n.config.Timeout / ticksPerTimeout)
+	defer ticker.Stop()
+	for {
+		err := n.advance()
+		if err != nil {
+			return err
+		}
+		var jobDone chan struct{}
+		if n.job != nil {
+			jobDone = n.job.done
+		}
+		select {
+		case m := <-n.inbox:
+			m.from.queued.Add(-m.cost)
+			n.heard = max(n.heard, m.Number)
+			n.core.Step(m.Message)
+		case <-n.arrived:
+		case h := <-n.fetched:
+			err = n.receiveHistory(h)
+		case <-jobDone:
+			err = n.finishJob()
+		case <-ticker.C:
+			err = n.tick()
+		case <-n.ctx.Done():
+			return n.log.flush()
+		}
+		if err != nil {
+			return err
+		}
+	}
+}
+
+func (n *Node) advance() error {
+	for {
+		n.core.Advance()
+		out := n.core.Take()
+		if err := n.handleOutput(out); err != nil {
+			return err
+		}
+		if out.Decision == nil {
+			n.publishStatus()
+			return n.checkReady()
+		}
+	}
+}
+
+func (n *Node) handleOutput(out core.Output) error {
+	n.count(&n.stats.Rejected, out.Rejected)
+	for _, record := range out.Save {
+		if n.log.add(record); record.Kind == core.ViewChange {
+			n.count(&n.stats.ViewChanges, 1)
+		}
+	}
+	if len(out.Save) > 0 {
+		if err := n.log.flush(); err != nil {
+			return err
+		}
+	}
+	n.sendMessages(out.Send)
+	if out.Forward {
+		oldest, _ := n.pool.head()
+		n.forward(oldest.request)
+	}
+	if out.Decision == nil {
+		return nil
+	}
+	// The decision needs no sync of its own. A quorum has saved its prepared certificate, so the
+	// group decides the same again if all forget it.
+	index := n.log.add(out.Decision)
+	n.idle, n.stalled, n.sendError = 0, 0, nil
+	clear(n.attempts)
+	if err := n.apply(out.Decision); err != nil {
+		return err
+	}
+	if n.checkpointIsDue(out.Decision, n.totals.bytes) {
+		return n.startCheckpoint(n.core.Last(), index)
+	}
+	return nil
+}
+
+func (n *Node) tick() error {
+	if err := n.startTransfer(); err != nil {
+		return err
+	}
+	n.core.Tick()
+	waits := n.pool.Oldest() != 0
+	if n.idle++; waits {
+		n.stalled++
+	} else {
+		n.stalled = 0
+	}
+	// A node also asks when it only gets decisions slowly, because a liar may ration them.
+	last := n.core.Last().Number
+	mayBeBehind := n.heard > last+1 || n.idle > 1 && (waits || n.heard > last)
+	if mayBeBehind && !n.isTransferring() || n.ticks%ticksPerTimeout == 0 {
+		n.polls++
+		signal(n.peers[n.polls%len(n.peers)].fetch)
+	}
+	n.ticks, n.heard = n.ticks+1, 0
+	n.served.closeIdle(servedTimeouts * n.config.Timeout)
+	return n.log.flush()
+}

@@ -1,0 +1,139 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/pbft/internal/core"
+	"github.com/parley-go/parley/transport"
+)
+
+// A client calls each member until the request is answered. The time for a call, and the pause
+// after it, double with each attempt.
+const (
+	firstCallTimeout = time.Second
+	firstCallPause   = 50 * time.Millisecond
+	maxCallDoublings = 4
+)
+
+var errNoAnswer = errors.New("no answer yet")
+
+// A provedReply is a reply with the valid signatures that the client has for it.
+type provedReply struct {
+	reply
+	tree      tree
+	statement core.Statement
+	votes     []core.Vote
+}
+
+type response struct {
+	member int
+	body   []byte
+	err    error
+}
+
+// collectReplies sends a request to all members, until f+1 of them have signed the same reply.
+func (c *Client) collectReplies(q *request) (*provedReply, error) {
+	var calling sync.WaitGroup
+	defer calling.Wait()
+	ctx, cancel := context.WithCancel(c.ctx)
+	defer cancel()
+	body, responses := encode(q.code), make(chan response)
+	for member := range c.signer.names {
+		c.setFailure(member, errNoAnswer)
+		defer c.setFailure(member, nil)
+		calling.Go(func() { c.callMember(ctx, member, body, responses) })
+	}
+	replies, refusing := make([]*provedReply, len(c.signer.names)), map[int]bool{}
+	for {
+		var r response
+		select {
+		case r = <-responses:
+		case <-ctx.Done():
+			return nil, context.Cause(ctx)
+		}
+		if r.err == nil {
+			replies[r.member], r.err = c.checkReply(q, r)
+		}
+		switch c.setFailure(r.member, r.err); {
+		case r.err == nil:
+			if proved, err := c.tally(replies, *replies[r.member]); proved != nil || err != nil {
+				return proved, err
+			}
+		case errors.Is(r.err, errUnauthorized), errors.Is(r.err, transport.ErrTooLarge), errors.Is(r.err, transport.ErrClosed):
+			// Repeating does not help. But f members may only pretend.
+			if refusing[r.member] = true; len(refusing) < c.signer.witnesses() {
+				continue
+			}
+			if errors.Is(r.err, errUnauthorized) {
+				return nil, fmt.Errorf("%w: %w", ErrInvalid, errUnauthorized)
+			}
+			return nil, r.err
+		}
+	}
+}
+
+func (c *Client) setFailure(member int, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.failures[member] = err
+}
+
+// callMember also repeats a call that was answered, because the answer to an expired request can
+// change.
+func (c *Client) callMember(ctx context.Context, member int, body []byte, responses chan<- response) {
+	for doublings := 0; ; doublings = min(doublings+1, maxCallDoublings) {
+		attempt, cancel := context.WithTimeout(ctx, firstCallTimeout<<doublings)
+		answer, err := c.transport.Call(attempt, c.signer.names[member], c.signer.service, body)
+		cancel()
+		select {
+		case responses <- response{member, answer, err}:
+		case <-ctx.Done():
+			return
+		}
+		if !sleep(ctx, firstCallPause<<doublings) {
+			return
+		}
+	}
+}
+
+func (c *Client) checkReply(q *request, from response) (*provedReply, error) {
+	var r signedReply
+	if err := decode(from.body, r.code); err != nil {
+		return nil, err
+	}
+	if r.expired && len(r.results) > 0 || !r.expired && len(r.results) != len(q.operations) {
+		return nil, errMalformed
+	}
+	t := requestTree(q, &r.reply)
+	statement := resultsStatement(r.number, followPath(t.root(), r.path))
+	vote := core.Vote{From: from.member, Signature: r.signature}
+	if !c.signer.Verify(statement, vote) {
+		return nil, errors.New("the reply has a wrong signature")
+	}
+	return &provedReply{r.reply, t, statement, []core.Vote{vote}}, nil
+}
+
+// tally returns the newest reply with f+1 votes, or nothing if the client has to wait.
+func (c *Client) tally(replies []*provedReply, newest provedReply) (*provedReply, error) {
+	newest.votes = nil
+	withResults := 0
+	for _, r := range replies {
+		if r != nil && r.statement == newest.statement {
+			newest.votes = append(newest.votes, r.votes...)
+		}
+		if r != nil && !r.expired {
+			withResults++
+		}
+	}
+	switch f := core.Faulty(len(replies)); {
+	case len(newest.votes) > f:
+		return &newest, nil
+	case withResults > 2*f: // f+1 of them are honest
+		return nil, errResultsDiffer
+	}
+	return nil, nil
+}

@@ -1,0 +1,99 @@
+package pbft
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/parley-go/parley/pbft/internal/core"
+)
+
+// Status describes a node at one moment.
+type Status struct {
+	Ready      bool   // see Node.Ready
+	Primary    string // the member from which the node expects the next batch
+	View       uint64 // how many primaries the node has given up on for the next batch
+	Decided    uint64 // number of the last batch that the node has applied
+	Checkpoint uint64 // number of the last batch in its snapshot
+	LogBytes   int64  // memory of the decided batches that it keeps
+	Waiting    int    // requests that are not decided; each has the commands of one client
+	// Problem says why the node has stopped, is not ready, makes no progress, or cannot shorten
+	// its log. It is empty if all is well. The text is for people, and may change.
+	Problem string
+}
+
+// Stats are the counters of a node since Start.
+type Stats struct {
+	Batches     uint64 // applied, including those from the node's own log
+	Commands    uint64 // in these batches
+	ViewChanges uint64 // times that the node has asked for another primary
+	Checkpoints uint64 // snapshots that f+1 members have signed and the node has saved
+	Transfers   uint64 // snapshots that it has fetched and restored
+	Rejected    uint64 // messages, requests and pieces that were malformed, forged or unjustified
+	Dropped     uint64 // messages and requests beyond the limit for their sender
+}
+
+// Status returns the present state of the node.
+func (n *Node) Status() Status {
+	n.mu.Lock()
+	s := n.status
+	n.mu.Unlock()
+	s.Decided, s.Checkpoint, s.LogBytes = n.archive.summary()
+	_, s.Waiting = n.pool.head()
+	if err := context.Cause(n.ctx); err != nil {
+		s.Ready, s.Problem = false, err.Error()
+	}
+	return s
+}
+
+// Stats returns the current counters.
+func (n *Node) Stats() Stats {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.stats
+}
+
+func (n *Node) count(counter *uint64, delta int) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	*counter += uint64(delta)
+}
+
+func (n *Node) publishStatus() {
+	s := Status{Ready: n.startup.done, Primary: n.signer.names[n.core.Primary()], View: n.core.View(), Problem: n.problem()}
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.status = s
+}
+
+func (n *Node) problem() (text string) {
+	next, quorum := n.core.Last().Number+1, core.Quorum(len(n.signer.names))
+	switch {
+	case n.core.FirstVote() == 0:
+		var names []string
+		for _, member := range n.core.Unreported() {
+			names = append(names, n.signer.names[member])
+		}
+		text = fmt.Sprintf("the disk was empty, so %d other members with the same Group must answer, and %q have not", quorum, names)
+	case n.isTransferring():
+		text = fmt.Sprintf("fetching checkpoint %d", n.job.manifest.number)
+	case !n.core.Ready():
+		text = fmt.Sprintf("the disk was empty, so the node waits until %d members have decided batch %d", quorum, n.core.FirstVote()-1)
+	case n.stalled > ticksPerTimeout || !n.startup.done:
+		text = fmt.Sprintf("waiting for batch %d in view %d, which needs the votes of %d members", next, n.core.View(), quorum)
+	default:
+		return n.snapshotProblem
+	}
+	if n.sendError != nil {
+		text += "; " + n.sendError.Error()
+	}
+	if n.snapshotProblem != "" {
+		text += "; " + n.snapshotProblem
+	}
+	return text
+}
+
+func (n *Node) setSnapshotProblem(number uint64, err error) {
+	if n.snapshotProblem = ""; err != nil {
+		n.snapshotProblem = fmt.Sprintf("checkpoint %d: %v", number, err)
+	}
+}
