@@ -1,0 +1,88 @@
+package main
+
+import (
+	"context"
+	"crypto/ed25519"
+	"encoding/json"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"github.com/parley-go/parley/pbft"
+	"github.com/parley-go/parley/transport/tcp"
+)
+
+// writeIdentities makes all keys. In real life each party makes its own, and shows it to nobody.
+func writeIdentities(dir string, banks []string) error {
+	authority, err := tcp.NewAuthority()
+	if err != nil {
+		return err
+	}
+	group := pbft.Group{Name: "ledger", Members: map[string]ed25519.PublicKey{}, Clients: map[string]ed25519.PublicKey{}}
+	keys := map[string]ed25519.PrivateKey{}
+	if group.Clients["client"], keys["client"], err = ed25519.GenerateKey(nil); err != nil {
+		return err
+	}
+	for _, name := range banks {
+		if group.Members[name], keys[name], err = ed25519.GenerateKey(nil); err != nil {
+			return err
+		}
+	}
+	for name, key := range keys {
+		credentials, err := authority.Issue(name)
+		if err != nil {
+			return err
+		}
+		if err := writeJSON(filepath.Join(dir, name+".json"), identity{group, key, credentials}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// start runs this program again, as a bank.
+func (d *demo) start(name string, lies bool) error {
+	program, err := os.Executable()
+	if err != nil {
+		return err
+	}
+	cmd := exec.Command(program, "serve", d.dir, name, strconv.FormatBool(lies))
+	cmd.Stderr = os.Stderr
+	if _, err := cmd.StdinPipe(); err != nil {
+		return err
+	}
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	d.processes[name] = cmd
+	return nil
+}
+
+func (d *demo) kill(name string) {
+	_ = d.processes[name].Process.Kill() // fails only if the process has ended
+	_ = d.processes[name].Wait()         // reports that it was killed
+	delete(d.processes, name)
+}
+
+func (d *demo) killAll() {
+	for name := range d.processes {
+		d.kill(name)
+	}
+}
+
+// ready waits until a bank has started and caught up.
+func (d *demo) ready(ctx context.Context, name string) (r report, err error) {
+	for {
+		response, err := d.transport.Call(ctx, name, "report", nil)
+		if err == nil {
+			err = json.Unmarshal(response, &r)
+			return r, err
+		}
+		if ctx.Err() != nil {
+			return r, err
+		}
+		time.Sleep(20 * time.Millisecond)
+	}
+}
