@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -99,11 +101,12 @@ func TestDoKeepsTheContextOfStreams(t *testing.T) {
 	require.True(t, lifetimeOf[any](t, &closer{}).outlivesCall)
 	require.True(t, lifetimeOf(t, struct{ Value any }{&closer{}}).outlivesCall)
 	require.False(t, lifetimeOf(t, struct{ hook func() }{hook: nil}).outlivesCall)
+	require.False(t, lifetimeOf(t, &struct{ Hook func() }{}).outlivesCall)
 	require.False(t, lifetimeOf(t, object{}).outlivesCall)
 	require.False(t, lifetimeOf[io.Closer](t, (*closer)(nil)).outlivesCall)
 }
 
-// The race detector fails this test if Do reads a field.
+// The race detector fails this test if Do reads a reader or plain data.
 func TestResultMayChangeDuringTheCall(t *testing.T) {
 	shared := &object{}
 	var writer sync.WaitGroup
@@ -158,5 +161,37 @@ func TestHedgeSurvivesTheValuesOfFailedDials(t *testing.T) {
 	for _, conn := range []net.Conn{(*tls.Conn)(nil), &struct{ net.Conn }{}} {
 		_, err := retry.Hedge(t.Context(), retry.HedgePolicy{}, func(context.Context) (net.Conn, error) { return conn, errDown })
 		require.ErrorIs(t, err, errDown)
+	}
+}
+
+func TestStreamInAnInterfaceFieldKeepsItsContext(t *testing.T) {
+	type envelope struct{ Value any }
+	type call = func(context.Context) (*envelope, error)
+	for name, do := range map[string]func(context.Context, call) (*envelope, error){
+		"Do": func(ctx context.Context, f call) (*envelope, error) {
+			return retry.Do(ctx, retry.Policy{AttemptTimeout: time.Hour}, f)
+		},
+		"Hedge": func(ctx context.Context, f call) (*envelope, error) {
+			return retry.Hedge(ctx, retry.HedgePolicy{Attempts: 1}, f)
+		},
+	} {
+		rest := make(chan struct{})
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			assert.NoError(t, http.NewResponseController(w).Flush())
+			<-rest
+			_, _ = w.Write(make([]byte, 1<<20))
+		}))
+		t.Cleanup(server.Close)
+		got, err := do(t.Context(), func(ctx context.Context) (*envelope, error) {
+			request, _ := http.NewRequestWithContext(context.WithValue(ctx, envelope{}, 1), http.MethodGet, server.URL, nil)
+			response, err := server.Client().Do(request)
+			return &envelope{response}, err
+		})
+		close(rest)
+		require.NoError(t, err, name)
+		response := got.Value.(*http.Response)
+		_, err = io.Copy(io.Discard, response.Body)
+		require.NoError(t, err, name)
+		require.NoError(t, response.Body.Close())
 	}
 }

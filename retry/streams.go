@@ -12,7 +12,7 @@ import (
 )
 
 // Do and Hedge recognize common streams by their types, for programs that do not use Open. This
-// file never follows a pointer in a result, because other goroutines may be writing there.
+// file reads only those exported fields behind a pointer that can hold a stream.
 
 type (
 	grpcStream interface{ CloseSend() error }
@@ -31,7 +31,7 @@ type (
 func callWithTimeout[T any](ctx context.Context, timeout time.Duration, f func(ctx context.Context) (T, error)) (T, error) {
 	t := reflect.TypeFor[T]()
 	stream := holdsStream(t) || hasField(t, holdsStream)
-	if !stream && !isInterface(t) && (t.Kind() != reflect.Struct || !hasField(t, isInterface)) {
+	if !stream && !isInterface(t) && !hasField(t, isInterface) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
 		defer cancel()
 		return f(ctx)
@@ -64,15 +64,21 @@ func usesContext(v reflect.Value) bool {
 	switch {
 	case isNil(v):
 		return false
-	case v.Kind() != reflect.Struct || isStream(v.Type()):
-		return holdsStream(v.Type()) || hasField(v.Type(), holdsStream)
+	case reflect.Indirect(v).Kind() != reflect.Struct || isStream(v.Type()):
+		return holdsStream(v.Type())
+	case v.Kind() == reflect.Pointer && holdsStream(v.Type()):
+		return true
 	}
-	for i := range v.NumField() { // v is a copy that no other goroutine has
+	v = reflect.Indirect(v)
+	for i := range v.NumField() {
 		field := v.Field(i)
+		if v.CanAddr() && !field.CanInterface() && holdsStream(field.Type()) {
+			return true // other goroutines may be writing it
+		}
 		if isInterface(field.Type()) && !holdsStream(field.Type()) && field.CanInterface() {
 			field = field.Elem()
 		}
-		if !isNil(field) && holdsStream(field.Type()) {
+		if field.IsValid() && holdsStream(field.Type()) && !isNil(field) {
 			return true
 		}
 	}
