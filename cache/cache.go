@@ -33,7 +33,7 @@ type Cache struct {
 type Item struct {
 	Value []byte        // shared with other callers: do not change it
 	Age   time.Duration // since its load began
-	Stale bool          // it has expired, and Load fails
+	Stale bool          // it has expired, and Load fails or takes too long
 }
 
 // Start returns an empty cache. The error is ErrInvalid.

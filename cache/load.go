@@ -18,10 +18,54 @@ const retryInterval = time.Second
 // a copy. So requests cannot go in circles, and two rounds are enough for an invalidation.
 func (c *Cache) getHere(ctx context.Context, key string) (entry, error) {
 	e, load, err := c.entryOrLoad(ctx, key)
-	if load != nil {
-		return load.wait(ctx)
+	if load == nil {
+		return e, err
 	}
-	return e, err
+	select {
+	case <-load.done:
+	case <-ctx.Done():
+	case <-c.staleTimer(ctx, key):
+		if held, ok := c.fallback(key); ok {
+			return held, nil
+		}
+	}
+	return load.wait(ctx)
+}
+
+// staleTimer fires when a caller should take the expired value instead of waiting for a source that may
+// hang. It is nil if the caller should wait until the load ends.
+func (c *Cache) staleTimer(ctx context.Context, key string) <-chan time.Time {
+	if c.config.StaleOnError == 0 {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	held := c.usableEntry(key, c.now())
+	if held == nil {
+		return nil
+	}
+	wait := c.config.LoadTimeout
+	if held.retryAt != 0 {
+		wait = retryInterval
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	if wait >= c.config.LoadTimeout {
+		return nil
+	}
+	return time.After(wait)
+}
+
+// fallback looks at the store again, because the key may have been invalidated during the wait.
+func (c *Cache) fallback(key string) (entry, bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	now := c.now()
+	if held := c.usableEntry(key, now); held != nil {
+		return c.inPlaceOfLoad(*held, now), true
+	}
+	return entry{}, false
 }
 
 // entryOrLoad returns the result at once, or the load to wait for.
