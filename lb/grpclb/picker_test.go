@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/resolver"
 	"google.golang.org/grpc/status"
 
 	"github.com/parley-go/parley/lb"
@@ -104,4 +105,15 @@ func TestCallWaitsBrieflyForTheBestPriority(t *testing.T) {
 			require.Equal(t, test.want, p.mustGet(t, ctx), test)
 		})
 	}
+}
+
+func TestErrorSaysThatTheResolverHasFoundNoServers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p pool
+		p.start(t, "parley")
+		p.resolver.UpdateState(resolver.State{})
+		_, err := p.get(t.Context(), "")
+		require.Equal(t, codes.Unavailable, status.Code(err))
+		require.ErrorContains(t, err, "the resolver has found no servers")
+	})
 }

@@ -2,6 +2,7 @@ package grpclb
 
 import (
 	"cmp"
+	"errors"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -79,12 +80,16 @@ func (c *clientConn) NewSubConn(addresses []resolver.Address, options balancer.N
 	return &subConn{conn}, nil
 }
 
+var errNoServers = errors.New("grpclb: the resolver has found no servers")
+
 // UpdateState is called with the new states of all servers. Calls do not overlap.
 func (c *clientConn) UpdateState(state balancer.State) {
 	if err := c.setServers(endpointsharding.ChildStatesFromPicker(state.Picker)); err != nil {
 		state = balancer.State{ConnectivityState: connectivity.TransientFailure, Picker: base.NewErrPicker(err)}
 	} else if state.ConnectivityState == connectivity.Ready {
 		state.Picker = newPicker(c, c.servers)
+	} else if c.resolved.Load() && len(c.servers) == 0 {
+		state.Picker = base.NewErrPicker(errNoServers)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
