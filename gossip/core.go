@@ -109,7 +109,7 @@ func newCore(s settings, now time.Duration) *core {
 		settings: s, random: rand.New(draw.NewStream(s.seed, s.name)),
 		peers: map[string]*peer{}, refused: map[string]noticeKind{},
 		now: now, wake: now, lastMessageAt: now, silentSince: now, nextContact: now, nextExchange: now,
-		ready: len(s.seeds) == 0 || s.optionalSeeds, size: sizeState{quorumAt: now},
+		ready: len(s.seeds) == 0 || s.optionalSeeds,
 	}
 	c.self = newPeer(s.name, now)
 	c.sorted = []*peer{c.self}

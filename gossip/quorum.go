@@ -19,8 +19,7 @@ type sizeState struct {
 	peaks     []memberCount // within settleTime; each one is later and lower than the one before
 	census    []*peer       // the neighbours that were pinged at censusAt; nil if there is no census
 	censusAt  time.Duration
-	quorumAt  time.Duration // when this node last had a quorum
-	inherited bool          // an older member has told its size
+	inherited bool // an older member has told its size
 }
 
 type memberCount struct {
@@ -43,7 +42,7 @@ func (c *core) liveMembers() int { return len(c.rings[0]) + 1 }
 func (c *core) markReady(size uint64) {
 	if !c.ready {
 		c.ready, c.changed = true, true
-		c.agreedSize, c.size.quorumAt = int(size), c.now
+		c.agreedSize = int(size)
 	}
 }
 
@@ -51,12 +50,7 @@ func (c *core) markReady(size uint64) {
 func (c *core) agreeOnSize() {
 	s, live := &c.size, c.liveMembers()
 	peak := s.recordMembers(memberCount{live, c.now}, c.settleTime())
-	if c.hasQuorum() {
-		s.quorumAt = c.now
-	}
-	if live > c.agreedSize || c.now-s.quorumAt >= c.forgetAfter {
-		c.agreedSize = live
-	}
+	c.agreedSize = max(c.agreedSize, live)
 	switch {
 	case c.agreedSize <= peak || !c.hasQuorum():
 		s.census = nil

@@ -154,25 +154,52 @@ func TestAnswersCountThatTakeSeveralRounds(t *testing.T) {
 	}
 }
 
-func TestQuorumReturnsAfterMostMembersAreGone(t *testing.T) {
-	for _, reset := range []bool{true, false} {
-		deploy(t, sim.Config{}, func(t *testing.T, d *deployment) {
-			d.config.ForgetAfter = 3 * time.Minute
+func TestResetQuorumAfterMostMembersAreGone(t *testing.T) {
+	deploy(t, sim.Config{}, func(t *testing.T, d *deployment) {
+		d.start("a", "b", "c", "d", "e")
+		time.Sleep(10 * time.Second)
+		d.kill("c", "d", "e")
+		time.Sleep(time.Minute)
+		d.kill("a")
+		d.start("a")
+		time.Sleep(time.Minute)
+		d.await(0, "a restart of the only seed", d.running(), false)
+		require.Equal(t, 5, d.pods["a"].Status().Size)
+		d.pods["a"].ResetQuorum()
+		d.await(15*time.Second, "the reset", d.running(), true)
+	})
+}
+
+func TestSmallerSideHasNoQuorumAfterItForgetsTheOther(t *testing.T) {
+	for _, smaller := range [][]string{{"a", "b"}, {"d", "e"}} { // with and without the seed
+		deploy(t, sim.Config{}, func(_ *testing.T, d *deployment) {
+			d.config.ForgetAfter = 100 * time.Second
 			d.start("a", "b", "c", "d", "e")
 			time.Sleep(10 * time.Second)
-			d.kill("c", "d", "e")
-			time.Sleep(time.Minute)
-			d.kill("a")
+			d.Partition(smaller, d.running(smaller...))
+			time.Sleep(150 * time.Second)
+			d.await(0, "a long partition", smaller, false)
+			d.await(0, "a long partition", d.running(smaller...), true)
+			d.Heal()
+			d.await(30*time.Second, "the end of the partition", d.running(), true)
+			d.settle()
+		})
+	}
+}
+
+func TestQuorumOfThreeSurvivesARolloutThatStopsFirst(t *testing.T) {
+	for _, gap := range []time.Duration{0, 6 * time.Second} {
+		deploy(t, sim.Config{}, func(_ *testing.T, d *deployment) {
 			d.start("a")
-			time.Sleep(time.Minute)
-			d.await(0, "a restart of the only seed", d.running(), false)
-			require.Equal(t, 5, d.pods["a"].Status().Size)
-			if reset {
-				d.pods["a"].ResetQuorum()
-			} else {
-				time.Sleep(time.Minute)
+			pods := []string{d.startNew(), d.startNew()}
+			for i := range 6 {
+				time.Sleep(12*time.Second - gap)
+				d.await(0, "a step of the rollout", d.running(), true)
+				d.kill(pods[i])
+				time.Sleep(gap)
+				pods = append(pods, d.startNew())
 			}
-			d.await(15*time.Second, fmt.Sprint("reset ", reset), d.running(), true)
+			d.settle()
 		})
 	}
 }
