@@ -3,6 +3,8 @@ package gossip
 import (
 	"fmt"
 	"maps"
+	"net"
+	"strings"
 	"sync"
 
 	"github.com/parley-go/parley/internal/rng"
@@ -51,4 +53,27 @@ func (a *Addresses) setCluster(c *Cluster) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.cluster = c
+}
+
+// canAdvertise reports whether other nodes may reach this one at an address. One without a
+// host needs a cluster on a single machine. If no seed shows that, "[::]:7946" is refused,
+// because it is what a listener for other machines reports as its address.
+func (a *Addresses) canAdvertise(address string) bool {
+	for _, seed := range a.seeds {
+		if lacksHost(seed) || isLoopback(seed) {
+			return true
+		}
+	}
+	return !lacksHost(address) || len(a.seeds) == 0 && strings.HasPrefix(address, ":")
+}
+
+// lacksHost reports whether the host of an address is empty or unspecified.
+func lacksHost(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	return err == nil && (host == "" || net.ParseIP(host).IsUnspecified())
+}
+
+func isLoopback(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	return err == nil && (host == "localhost" || net.ParseIP(host).IsLoopback())
 }

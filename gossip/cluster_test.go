@@ -446,10 +446,33 @@ func TestCloseInsideEvents(t *testing.T) {
 	require.True(t, errors.Is(cluster.Status().Err, gossip.ErrClosed))
 }
 
-func TestAddressMustNameAHost(t *testing.T) {
-	for _, address := range []string{":7946", "0.0.0.0:7946", "[::]:7946"} {
-		_, err := gossip.Start(gossip.Config{Addresses: gossip.NewAddresses(nil), Address: address})
-		require.ErrorContains(t, err, fmt.Sprintf("Config.Address is %q", address))
+func TestAddressWithoutAHostNeedsASingleMachine(t *testing.T) {
+	all := []string{":7946", "0.0.0.0:7946", "[::]:7946"}
+	for seed, accepted := range map[string][]string{
+		":7000": all, "[::]:7000": all, "127.0.0.1:7000": all, "[::1]:7000": all, "localhost:7000": all,
+		"": {":7946"}, "192.0.2.1:7000": nil, "seed.example:7000": nil,
+	} {
+		seeds := map[string]string{"seed": seed}
+		if seed == "" {
+			seeds = nil
+		}
+		node, err := mem.NewNetwork().Join("a")
+		require.NoError(t, err)
+		for _, address := range all {
+			var log strings.Builder
+			cluster, err := gossip.Start(gossip.Config{
+				Transport: node, Addresses: gossip.NewAddresses(seeds), Address: address,
+				Logger: slog.New(slog.NewTextHandler(&log, nil)),
+			})
+			if !slices.Contains(accepted, address) {
+				require.ErrorContains(t, err, fmt.Sprintf("Config.Address is %q", address), "seed %q", seed)
+				continue
+			}
+			require.NoError(t, err, "seed %q", seed)
+			require.NoError(t, cluster.Close())
+			require.Contains(t, log.String(), "names no host")
+		}
+		require.NoError(t, node.Close())
 	}
 }
 

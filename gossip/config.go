@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"time"
 
 	"github.com/parley-go/parley/internal/validate"
@@ -51,7 +50,9 @@ type Config struct {
 	// the transport: see its Example. Leave it out if the transport needs names only.
 	Addresses *Addresses
 	// Address is where other nodes reach this node: at most MaxAddress bytes.
-	// Required with Addresses, and then it must name a host, unlike ":7946" or "[::]:7946".
+	// Required with Addresses, and then it should name a host: ":7946" and "[::]:7946" work
+	// only on a single machine. Start accepts them, with a warning, if a seed of Addresses
+	// has a loopback address or no host. Without any seed it accepts only the first form.
 	Address string
 	// Values are the first values of this node: see Cluster.Set.
 	Values map[string]string
@@ -112,7 +113,7 @@ func (c Config) withDefaults() (Config, error) {
 	check.Field(c.Transport != nil, "Transport", "nil", "set")
 	check.Field(len(c.Address) <= MaxAddress, "Address", fmt.Sprintf("%d bytes long", len(c.Address)), fmt.Sprintf("at most %d", MaxAddress))
 	check.Field(c.Addresses == nil || c.Address != "", "Address", "empty", "set if Addresses is")
-	check.Field(c.Addresses == nil || !lacksHost(c.Address), "Address", fmt.Sprintf("%q", c.Address), "the IP address or name at which other machines reach this one")
+	check.Field(c.Addresses == nil || c.Addresses.canAdvertise(c.Address), "Address", fmt.Sprintf("%q", c.Address), "the IP address or name at which the other nodes reach this one, such as 127.0.0.1 on a single machine")
 	check.Field(c.MinMembers >= 0 && c.MinMembers <= MaxMembers, "MinMembers", c.MinMembers, fmt.Sprintf("from 0 to %d", MaxMembers))
 	for i, seed := range c.Seeds {
 		check.Field(transport.CheckName("node", seed) == nil, fmt.Sprintf("Seeds[%d]", i), fmt.Sprintf("%q", seed), fmt.Sprintf("1 to %d bytes long", transport.MaxName))
@@ -123,12 +124,6 @@ func (c Config) withDefaults() (Config, error) {
 	check.Field(c.ForgetAfter >= 100*c.Interval, "ForgetAfter", c.ForgetAfter, "at least 100 times Interval")
 	check.Field(transport.CheckName("service", c.Service) == nil, "Service", fmt.Sprintf("%q", c.Service), fmt.Sprintf("1 to %d bytes long", transport.MaxName))
 	return c, errors.Join(check.Err(), checkValues(c.Values))
-}
-
-// lacksHost reports whether every machine that dials the address would reach itself.
-func lacksHost(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	return err == nil && (host == "" || net.ParseIP(host).IsUnspecified())
 }
 
 // checkValues returns an error if a member cannot have these values.
