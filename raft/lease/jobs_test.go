@@ -87,6 +87,24 @@ func TestSlotOfACrashedNodeRunsAgain(t *testing.T) {
 	})
 }
 
+func TestEveryAfterAnOutageRunsTheAwaitedSlotAndThePresentOne(t *testing.T) {
+	const period = 10 * time.Second
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		slots := make(chan time.Time, 10)
+		go w.connect("p").Every(background, "job", period, func(_ context.Context, slot time.Time, _ Token) error {
+			slots <- slot
+			return nil
+		})
+		first := <-slots
+		time.Sleep(time.Second)
+		w.Partition([]string{"p"}, group)
+		time.Sleep(time.Until(first.Add(4 * period)))
+		w.Heal()
+		require.Equal(t, first.Add(period), <-slots)
+		require.Equal(t, first.Add(4*period), <-slots)
+	})
+}
+
 func TestInvalidJobs(t *testing.T) {
 	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
 		l := w.connect("l")

@@ -311,7 +311,7 @@ func TestThousandWaitersNeedFewCalls(t *testing.T) {
 		require.NoError(t, held.Context().Err())
 		held.Release()
 		waiters.Wait()
-		require.LessOrEqual(t, counting.most.Load(), int32(3+len(group)), "three of the session, and one to each node to learn of the next leader")
+		require.LessOrEqual(t, counting.most.Load(), int32(3))
 	})
 }
 
