@@ -16,7 +16,7 @@
 //	err = node.Barrier(ctx) // wait until kv has all earlier changes, then read from it
 //
 // A group of three nodes continues if one of them is down, and a group of five if two
-// are. Only at the very beginning, a group needs more: 3 of 3 nodes, or 4 of 5.
+// are. The first start needs more nodes: see [Config.Voters].
 //
 // # Which call to use
 //

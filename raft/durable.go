@@ -21,6 +21,11 @@ import (
 // The state belongs to the Storage of the node. Keep both in one directory, and move or
 // delete them together. Start returns ErrInvalid if the state is ahead of the log. Set
 // wal.Config.DisableSnapshotCheck, or wal.Open still reads the whole snapshot.
+//
+// A machine that lacks one of the methods counts as a plain StateMachine, and gets commands
+// a second time. So let the compiler check the type that is in the Config:
+//
+//	var _ raft.DurableStateMachine = (*Store)(nil)
 type DurableStateMachine interface {
 	StateMachine
 
@@ -28,7 +33,7 @@ type DurableStateMachine interface {
 	Applied() (index uint64, err error)
 
 	// Result returns the result that Apply has saved for the command at an index. Start
-	// calls it to rebuild the sessions. A machine that saves no results returns
+	// calls it to rebuild the sessions. If the machine has no such result, it returns
 	// ErrResultDropped. A caller that repeats such a command then gets this error, and the
 	// command is still applied only once.
 	Result(index uint64) ([]byte, error)

@@ -26,8 +26,8 @@ const skippedIndexes = 1_000_000_000_000
 //
 // Then close the storage, and start the node as usual. That first Start applies the log
 // and takes a snapshot. Start all other members with an empty Storage and without
-// Config.Voters. Like any new group, it begins to work when 3 of 3, or 4 of 5 voters are
-// running. It refuses nodes that still have the data of the old group. Its indexes are a
+// Config.Voters. The group needs as many running voters as any new one: see
+// Config.Voters. It refuses nodes that still have the data of the old group. Its indexes are a
 // trillion higher than the old ones. docs/raft-operations.md has all steps.
 //
 // The errors are ErrMembership, ErrInvalid if no node has used the storage, and those of

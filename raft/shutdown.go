@@ -14,7 +14,8 @@ import (
 // the next leader. When the running ones have their results, Shutdown calls Close.
 //
 // Give ctx a deadline of several election timeouts, because commands wait if the group has no
-// majority. If ctx ends first, Shutdown closes the node and returns the error of ctx.
+// majority. If ctx ends first, Shutdown closes the node and returns the error of ctx. Like
+// Close, it still waits for a running call of the StateMachine or the Storage.
 func (n *Node) Shutdown(ctx context.Context) error {
 	return errors.Join(n.handover.drain(ctx), n.Close())
 }
