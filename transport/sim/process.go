@@ -73,6 +73,10 @@ func prepareProcess() {
 // emptyPools empties every sync.Pool, which takes two garbage collections. Libraries such as
 // go-redis keep timers there, and a timer works only in the bubble that made it.
 func emptyPools() {
+	// runtime.GC spins until other threads have finished, which takes long on a busy machine.
+	// A locked goroutine gives up the processor in each turn of that loop.
+	runtime.LockOSThread()
+	defer runtime.UnlockOSThread()
 	runtime.GC()
 	runtime.GC()
 }
