@@ -2,7 +2,7 @@ package parley_test
 
 import (
 	"context"
-	"go/ast"
+	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -73,20 +73,24 @@ func unindented(code string) string {
 // The tests that the documentation names exist.
 func TestDocumentsNameExistingTests(t *testing.T) {
 	tests := map[string]bool{}
-	for _, f := range sources(t, ".") {
-		for _, d := range f.syntax.Decls {
-			if fn, ok := d.(*ast.FuncDecl); ok && f.test {
-				tests[fn.Name.Name] = true
-			}
+	declaration := regexp.MustCompile(`\nfunc (Test\w+)`)
+	require.NoError(t, filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, "_test.go") {
+			return err
 		}
-	}
+		content, err := os.ReadFile(path)
+		for _, match := range declaration.FindAllSubmatch(content, -1) {
+			tests[string(match[1])] = true
+		}
+		return err
+	}))
 	decisions, err := filepath.Glob("docs/adr/*.md")
 	require.NoError(t, err)
 	for _, page := range append(decisions, "docs/guarantees.md") {
 		content, err := os.ReadFile(page)
 		require.NoError(t, err)
 		for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(string(content), -1) {
-			require.True(t, tests[name], "%s names %s, which is no test of this module", page, name)
+			require.True(t, tests[name], "%s names %s, which does not exist", page, name)
 		}
 	}
 }
