@@ -1,7 +1,7 @@
 package bolt
 
 import (
-	"bytes"
+	"errors"
 	"io"
 	"os"
 	"path/filepath"
@@ -54,17 +54,18 @@ func newTempBuilder(path string) (b *builder, remove func(), err error) {
 
 // copyAll copies the values of a transaction, and reports whether the copy matches its summary.
 func (b *builder) copyAll(tx *bbolt.Tx) bool {
-	want, err := decodeSummary(tx.Bucket([]byte(stateBucket)).Get([]byte(summaryKey)))
-	if err != nil {
+	encoded, summaryErr := readValue(tx, stateBucket, summaryKey)
+	state, stateErr := readValue(tx, stateBucket, stateKey)
+	records, recordsErr := openTree(tx, recordsBucket)
+	want, err := decodeSummary(encoded)
+	if errors.Join(summaryErr, stateErr, recordsErr, err) != nil {
 		return false
 	}
 	b.summary.Incomplete = want.Incomplete
-	b.add(stateBucket, []byte(stateKey), tx.Bucket([]byte(stateBucket)).Get([]byte(stateKey)))
-	var previous []byte
-	cursor := tx.Bucket([]byte(recordsBucket)).Cursor()
-	for key, value := cursor.First(); bytes.Compare(previous, key) < 0; key, value = cursor.Next() {
-		b.add(recordsBucket, key, value)
-		previous = key
-	}
-	return b.flush() == nil && b.summary.Values == want.Values
+	b.add(stateBucket, []byte(stateKey), state)
+	err = records.ascend(nil, func(e element) bool {
+		b.add(recordsBucket, e.key, e.value)
+		return true
+	})
+	return err == nil && b.flush() == nil && b.summary.Values == want.Values
 }

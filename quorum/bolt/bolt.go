@@ -82,6 +82,9 @@ func (s *Storage) use(f func() error) (err error) {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("%w: %v: open the file again to repair it", quorum.ErrCorrupt, p)
 		}
+		if errors.Is(err, errDamagedPage) {
+			s.fail(err)
+		}
 		err = s.withPath(err)
 	}()
 	s.mu.Lock()
@@ -124,8 +127,9 @@ func (s *Storage) Delete(key string) error { return s.write(write{bucket: record
 
 // LoadState returns the state that was saved last, or nil if there is none.
 func (s *Storage) LoadState() (state []byte, err error) {
-	err = s.view(func(tx *bbolt.Tx) (err error) {
-		if value := tx.Bucket([]byte(stateBucket)).Get([]byte(stateKey)); value != nil {
+	err = s.view(func(tx *bbolt.Tx) error {
+		value, err := readValue(tx, stateBucket, stateKey)
+		if value != nil {
 			state, err = verify(stateKey, bytes.Clone(value))
 		}
 		return err

@@ -90,7 +90,13 @@ func (s *Storage) lastCommit() (id uint64) {
 }
 
 func (b *batch) apply(tx *bbolt.Tx, s *summary) (err error) {
+	if _, err := readValue(tx, stateBucket, summaryKey); err != nil { // every commit writes it
+		return err
+	}
 	for _, w := range b.writes {
+		if err := w.checkPages(tx); err != nil {
+			return err
+		}
 		bucket, key := tx.Bucket([]byte(w.bucket)), []byte(w.key)
 		s.toggle(w.bucket, key, bucket.Get(key))
 		s.toggle(w.bucket, key, w.value)

@@ -24,7 +24,8 @@
 // Every record has a checksum, and so has the set of all records. The node fetches a damaged
 // record from the other owners. If Open finds a damaged page or key, it copies the readable
 // records to a new file, and the node fetches the rest. That needs space for the copy. The
-// old file stays as NAME.damaged-TIME until you delete it.
+// old file stays as NAME.damaged-TIME until you delete it. If a call finds a damaged page later,
+// all calls fail with quorum.ErrCorrupt until the file is opened again.
 //
 // If the file was cut short or its root is damaged, Open returns quorum.ErrCorrupt and
 // changes nothing. docs/quorum-operations.md says how to replace it.

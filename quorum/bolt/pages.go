@@ -151,14 +151,13 @@ func (r *pageReader) walkBucket(bucket []byte, visit func(element)) {
 	r.walk(page, keyRange{}, 0, visit)
 }
 
-func (r *pageReader) walk(page []byte, keys keyRange, depth int, visit func(element)) {
+func (r *pageReader) walk(page treePage, keys keyRange, depth int, visit func(element)) {
 	if len(page) < pageHeaderSize || depth > maxDepth {
 		r.damage = cmp.Or(r.damage, "a page is missing")
 		return
 	}
-	id, leaf := uint64At(page, 0), uint16At(page, 8) == leafPage
-	elements, whole := decodeElements(page)
-	if !whole || len(elements) == 0 && (depth > 0 || !leaf) {
+	id, leaf, elements := uint64At(page, 0), page.isLeaf(), page.readableElements()
+	if page.checkLayout() != nil || len(elements) == 0 && depth > 0 {
 		r.report(id, "has a wrong layout")
 	}
 	for i, e := range elements {
@@ -177,34 +176,6 @@ func (r *pageReader) walk(page []byte, keys keyRange, depth int, visit func(elem
 		}
 		r.walk(r.readPage(e.child, maxTreePage), childKeys, depth+1, visit)
 	}
-}
-
-// decodeElements returns the elements that lie inside of a page. whole reports whether these
-// are all, and their data has no gaps.
-func decodeElements(page []byte) (elements []element, whole bool) {
-	kind, size := uint16At(page, 8), uint64(len(page))
-	dataStart := pageHeaderSize + uint16At(page, 10)*elementSize
-	if kind != leafPage && kind != branchPage || dataStart > size {
-		return nil, false
-	}
-	elements, whole = make([]element, 0, uint16At(page, 10)), true
-	end := dataStart
-	for at := uint64(pageHeaderSize); at < dataStart; at += elementSize {
-		e, offset, keySize, valueSize := element{child: uint64At(page, at+8)}, uint32At(page, at), uint32At(page, at+4), uint64(0)
-		if kind == leafPage {
-			e, offset, keySize, valueSize = element{flags: uint32At(page, at)}, uint32At(page, at+4), uint32At(page, at+8), uint32At(page, at+12)
-		}
-		start := at + offset
-		whole = whole && start == end
-		if end = start + keySize + valueSize; end > size || keySize == 0 || keySize > quorum.MaxKey {
-			whole = false
-			continue
-		}
-		e.key, e.value = page[start:start+keySize], page[start+keySize:end]
-		elements = append(elements, e)
-	}
-	// In a page that is really empty, only zeros follow the header.
-	return elements, whole && (len(elements) > 0 || len(bytes.TrimLeft(page[dataStart:], "\x00")) == 0)
 }
 
 // checkFreeList checks that every page is either visited or free, if the file has a free

@@ -14,41 +14,13 @@ import (
 // the error is [quorum.ErrCorrupt] until Put or Delete replaces it.
 func (s *Storage) Get(key string) (r quorum.Record, err error) {
 	err = s.view(func(tx *bbolt.Tx) error {
-		found, value, err := s.seek(tx.Bucket([]byte(recordsBucket)).Cursor(), key)
-		if err == nil && found != nil && string(found) == key {
+		value, err := readValue(tx, recordsBucket, key)
+		if value != nil {
 			r, err = decodeRecord(key, value)
 		}
 		return err
 	})
 	return r, err
-}
-
-// seek moves the cursor to the first record from key on. It checks that the key belongs there,
-// because a branch page may have been damaged since Open.
-func (s *Storage) seek(cursor *bbolt.Cursor, key string) (found, value []byte, err error) {
-	found, value = cursor.Seek([]byte(key))
-	if string(found) == key {
-		return found, value, nil
-	}
-	var previous []byte
-	if found == nil {
-		previous, _ = cursor.Last()
-	} else if previous, _ = cursor.Prev(); previous == nil {
-		cursor.First()
-	} else {
-		cursor.Next()
-	}
-	if found != nil && string(found) < key || previous != nil && string(previous) >= key {
-		return nil, nil, s.failOutOfOrder(key)
-	}
-	return found, value, nil
-}
-
-// failOutOfOrder stops all use of the file, because writes would go to the wrong pages.
-func (s *Storage) failOutOfOrder(key string) error {
-	err := fmt.Errorf("%w: the keys near %q are out of order: open the file again to repair it", quorum.ErrCorrupt, key)
-	s.fail(err)
-	return err
 }
 
 // Scan yields the records, sorted by key. The Storage can be used during the scan.
@@ -99,20 +71,22 @@ type scannedEntry struct {
 func (s *Storage) readChunk(from string) (chunk []scannedEntry, err error) {
 	const chunkSize = 64
 	err = s.view(func(tx *bbolt.Tx) error {
-		cursor := tx.Bucket([]byte(recordsBucket)).Cursor()
-		found, value, err := s.seek(cursor, from)
-		for ; found != nil && len(chunk) < chunkSize; found, value = cursor.Next() {
-			key := string(found)
-			if len(chunk) > 0 && key <= chunk[len(chunk)-1].Key {
-				return s.failOutOfOrder(key)
-			}
-			r, err := decodeRecord(key, value)
+		records, err := openTree(tx, recordsBucket)
+		if err != nil {
+			return err
+		}
+		var decodeErr error
+		err = records.ascend([]byte(from), func(e element) bool {
+			key := string(e.key)
+			r, err := decodeRecord(key, e.value)
 			if err != nil && !errors.Is(err, quorum.ErrCorrupt) {
-				return err
+				decodeErr = err
+				return false
 			}
 			chunk = append(chunk, scannedEntry{quorum.Entry{Key: key, Record: r}, s.withPath(err)})
-		}
-		return err
+			return len(chunk) < chunkSize
+		})
+		return errors.Join(err, decodeErr)
 	})
 	return chunk, err
 }
