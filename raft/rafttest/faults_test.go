@@ -171,7 +171,7 @@ func logFaults() []fault {
 		}},
 		saving("a restart keeps the log", "RestartDropsTheLog RestartWithEntries RandomOperations", func(b raft.Batch) raft.Batch {
 			if len(b.Entries) == 0 || b.Entries[0].Index < 20 {
-				b.ResetTo, b.Restart = 0, 0
+				b = raft.Batch{Hard: b.Hard, Entries: b.Entries, Lazy: b.Lazy}
 			}
 			return b
 		}),
