@@ -109,10 +109,10 @@ func TestLaterViewsKeepADecision(t *testing.T) {
 	}))
 }
 
-// In each of three periods, time passes for some honest nodes only, and one node hears nothing.
+// In each of three periods, time passes for some honest nodes only, and one or all hear nothing.
 // The faulty node takes part, and then falls silent. No two requests fit into one batch.
 func TestTimersRecoverFromEverySkew(t *testing.T) {
-	require.Empty(t, search(t, 200, []int{4, 8, 4, 8, 4, 8, 4}, func(c []int) *world {
+	require.Empty(t, search(t, 200, []int{4, 8, 5, 8, 5, 8, 5}, func(c []int) *world {
 		w := runningWorld(4)
 		faulty := c[0]
 		w.nodes[faulty].liar = true
@@ -121,7 +121,7 @@ func TestTimersRecoverFromEverySkew(t *testing.T) {
 		}
 		for period := range 3 {
 			running, deaf := c[1+2*period]<<1|1, c[2+2*period]
-			w.passes = func(_, to *node, m *Message) bool { return to.id != deaf && m.Kind != Commit }
+			w.passes = func(_, to *node, m *Message) bool { return deaf < 4 && to.id != deaf && m.Kind != Commit }
 			for range testTimeout << period {
 				for i := range 4 {
 					if running>>i&1 == 1 {
