@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"runtime"
 	"strings"
@@ -118,6 +119,8 @@ func TestPanicAndGoexitAreFailures(t *testing.T) {
 	for reason, handle := range map[string]Handler{
 		"panic: boom":    func(context.Context, Message) error { panic("boom") },
 		"runtime.Goexit": func(context.Context, Message) error { runtime.Goexit(); return nil },
+		"*fs.PathError":  failWith((*fs.PathError)(nil)),
+		"nil pointer":    failWith(fmt.Errorf("wrapped: %w", (*fs.PathError)(nil))),
 		"ääää":           failWith(errors.New("x" + strings.Repeat("ä", MaxReason))),
 	} {
 		withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {

@@ -10,6 +10,7 @@ import (
 	"github.com/nats-io/nats.go"
 
 	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/internal/consumer"
 	"github.com/parley-go/parley/retry"
 )
 
@@ -85,7 +86,7 @@ func (d *delivery) callHandler(ctx context.Context, results chan<- error) {
 		result = context.Cause(ctx)
 	default:
 		m.Delivery = d.number
-		result = d.handle(ctx, m.Message)
+		result = consumer.SafeError(d.handle(ctx, m.Message))
 	}
 }
 

@@ -147,7 +147,22 @@ func (c *consumer[M]) runHandler(ctx context.Context, r *run, d *Delivery[M]) {
 		r.cancel(nil)
 		c.finish(r, result, ok)
 	}()
-	err = c.Handle(ctx, d.Message)
+	err = SafeError(c.Handle(ctx, d.Message))
+}
+
+// SafeError returns the error of a handler, or a replacement if its methods panic. That happens
+// when a handler returns a nil pointer as an error, and must not end the process.
+func SafeError(err error) (safe error) {
+	if err == nil {
+		return nil
+	}
+	defer func() {
+		if p := recover(); p != nil {
+			safe = fmt.Errorf("panic in a method of the handler's error (%T): %v", err, p)
+		}
+	}()
+	_, _ = err.Error(), outcomeOf(err) // outcomeOf visits the wrapped errors
+	return err
 }
 
 // resultOf turns the error of a handler into a report. ok is false if the handler has failed
