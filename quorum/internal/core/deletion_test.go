@@ -30,6 +30,9 @@ func TestWhenAnOutdatedNodeDiscardsARecord(t *testing.T) {
 		"in a gap that it knew":     {func(n *testNode, r *Report) { n.gaps, r.Gaps = Gaps{{0, 99}}, Gaps{{0, 99}} }, true},
 		"unknown peer of release 2": {func(_ *testNode, r *Report) { r.OldRelease = true }, false},
 		"founder of release 2":      {func(_ *testNode, r *Report) { r.OldRelease, r.Incarnation = true, 100 }, true},
+		"release 2 has run without this disk": {func(n *testNode, r *Report) {
+			n.recovered, r.OldRelease, r.Incarnation = bothSides, true, 100
+		}, false},
 	} {
 		n := newTestNode(t, "a", stable("abc"))
 		r := n.report(bothSides, purged50)

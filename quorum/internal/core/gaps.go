@@ -11,6 +11,7 @@ import (
 // and a node keeps its records from a gap that is new to it. A gap arises in two ways:
 //
 //   - A node recovers, or heals a record, although too few owners still have their data.
+//     That includes the founding, because the nodes may have started without their real disks.
 //   - A node has run with an old disk, and nobody has said so. Its real disk finds that out
 //     when it returns: it has records from a time in which, as its peers remember, the node
 //     was down.
@@ -59,8 +60,8 @@ func (s *State) learnGaps(r *Report, env Env) {
 	for _, g := range r.Gaps {
 		s.addGap(g)
 	}
-	if r.OldRelease && !s.lineage.has(r.Incarnation) && s.Cluster() != 0 && r.Purged > s.marks.Settled && !env.Empty {
-		s.unshared = s.unshared.with(Gap{0, env.Latest}) // nothing proves that the sender shares this node's history
+	if from, ok := s.unprovenSince(r); ok && !env.Empty {
+		s.unshared = s.unshared.with(Gap{from, max(from, env.Latest)})
 	}
 	for _, d := range r.YourDowntimes {
 		if slices.Contains(s.downtimes, d) {
@@ -72,6 +73,27 @@ func (s *State) learnGaps(r *Report, env Env) {
 		}
 		s.downtimes = appendRecent(s.downtimes, d, maxOwnDowntimes)
 	}
+}
+
+// unprovenSince returns the Time from which the sender of a report may lack records of this node
+// that nobody has deleted, although it reports no gap.
+func (s *State) unprovenSince(r *Report) (from int64, ok bool) {
+	counts := onEitherSide(s.recovered)
+	switch {
+	case r.OldRelease && r.Purged > s.marks.Settled && (counts || s.mayHideGaps(r)):
+		// The marks cannot pass a member that counts, unless it has run with another disk.
+		return 0, true
+	case s.view.Siblings && s.view.W == 1 && s.IsMember() && s.intact && !counts:
+		// The node is added again. If it was down when it was removed, nobody has its last writes.
+		return s.marks.Purged, r.Purged > s.marks.Purged
+	}
+	return 0, false
+}
+
+// mayHideGaps reports whether the sender may have lost writes without saying so. Release 2 knows
+// no gaps, so only an incarnation from before the upgrade is known to share this node's history.
+func (s *State) mayHideGaps(r *Report) bool {
+	return r.OldRelease && s.Cluster() != 0 && !s.lineage.has(r.Incarnation)
 }
 
 // A node remembers this many downtimes of each peer, and of itself.

@@ -37,12 +37,14 @@ func TestWhichClusterANodeJoins(t *testing.T) {
 	}
 }
 
-func TestFoundingLeavesNoGap(t *testing.T) {
+// A member of release 2 that returns with its real disk makes the old and the new cluster look related.
+func TestAClusterKnowsNothingAboutTheTimeBeforeItsFounding(t *testing.T) {
 	n := newTestNode(t, "a", stable("ab"))
+	n.do(Started{Self: "a", Now: 500})
 	n.lineage = Lineage{}
 	n.copyFrom("b", &Report{Greeting: Greeting{Incarnation: 7}})
 	require.Equal(t, Lineage{[]uint64{1, 7}, true}, n.lineage)
-	require.Empty(t, n.gaps)
+	require.Equal(t, Gaps{{0, 500}}, n.gaps)
 }
 
 func TestAMemberThatGoesBackToRelease2(t *testing.T) {

@@ -193,7 +193,11 @@ func (s *State) copiesOf(g *placement.Group, side int) (c copies) {
 		r := s.peer(name).Copied
 		return g.Self.Has(i) && s.intact || r != nil && r.Intact && r.Settled >= s.marks.Purged
 	})
-	c.complete = (recovered | intact).Len() > owners.Len()-s.view.W
+	doubtful := g.Filter(func(_ int, name string) bool {
+		r := s.peer(name).Copied
+		return r != nil && s.mayHideGaps(r)
+	})
+	c.complete = (recovered&^doubtful | intact).Len() > owners.Len()-s.view.W
 	switch {
 	case s.hasEnoughOwners(g, recovered, s.view.Overlap(owners.Len())):
 		c.enough = true
@@ -247,9 +251,10 @@ func (s *State) updateRecovered(env Env) {
 	if s.lineage.ID() == 0 {
 		s.found()
 	}
-	if s.lineage.Bound || !s.lineage.has(s.incarnation) { // before the founding, there was nothing to lose
-		s.addGap(lost)
+	if !s.lineage.Bound && s.lineage.has(s.incarnation) { // a founder can only have lost what another disk had
+		lost.To = s.startedAt
 	}
+	s.addGap(lost)
 	s.recovered, s.intact, s.lineage.Bound = recovered, true, true
 	s.marks.Settled = max(s.marks.Settled, s.marks.Purged, min(settled, s.marks.WriteFloor))
 }

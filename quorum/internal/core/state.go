@@ -34,6 +34,7 @@ type State struct {
 
 	first         placement.Membership // from the configuration
 	downtime      Gap                  // from the newest record to the start
+	startedAt     int64
 	newestAtStart int64
 	sharedAt      int64  // a peer with this Marks.Settled has copied the unshared records; 0: not known yet
 	generation    uint64 // changes when the copies so far no longer count
