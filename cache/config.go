@@ -30,8 +30,8 @@ type Config struct {
 	NotFoundTTL time.Duration
 	// StaleOnError is how long an expired value is still returned if Load fails. Load is then tried
 	// once a second, and a Get waits for it for a second at most. The expired value is also returned
-	// when a Get has waited half the time until its deadline, in case the source hangs.
-	// An invalidated value is never returned. Default 0; at most 10 years.
+	// when a Get has waited half to three quarters of the time until its deadline, in case the source
+	// hangs. An invalidated value is never returned. Default 0; at most 10 years.
 	StaleOnError time.Duration
 	// LoadTimeout limits the wait for one call of Load. Default 10 s; 1 ms to 1 hour.
 	LoadTimeout time.Duration

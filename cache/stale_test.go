@@ -56,3 +56,16 @@ func TestValueInvalidatedDuringTheWaitIsNotReturned(t *testing.T) {
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 	})
 }
+
+func TestStaleValueArrivesWhileAPatientCallerFetches(t *testing.T) {
+	runWithHangingSource(t, func(t *testing.T, c *cluster) {
+		patient := c.getLater(c.c)
+		c.pass(time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		item, err := c.c.Get(ctx, c.key)
+		require.Equal(t, "0", <-patient)
+		require.NoError(t, err)
+		require.True(t, item.Stale)
+	})
+}
