@@ -94,6 +94,15 @@ func TestValuesThatWouldLoseDataAreRefused(t *testing.T) {
 	requireRefused(t, map[*int]int{new(int): 1}, "another key")
 }
 
+func TestInheritedMethodsThatLoseDataAreRefused(t *testing.T) {
+	type stamp struct{ time.Time }
+	type event struct {
+		stamp
+		Name string
+	}
+	requireRefused(t, event{stamp{time.Now()}, "start"}, "without the field Name")
+}
+
 func requireRefused[T any](t *testing.T, v T, reason string) {
 	t.Helper()
 	_, err := binaryvalue.Append(nil, v)

@@ -43,9 +43,10 @@ func checkNotOnlyEmbedded(r reflect.Value, encoded []byte, depth int) error {
 	}
 	for i := range r.NumField() {
 		embedded := reflect.Indirect(r.Field(i))
-		if !embedded.IsValid() || !embedded.CanInterface() || !r.Type().Field(i).Anonymous {
+		if !embedded.IsValid() || !r.Type().Field(i).Anonymous {
 			continue
 		}
+		embedded = reflect.NewAt(embedded.Type(), embedded.Addr().UnsafePointer()).Elem() // its type may be unexported
 		if alone, err := appendValue(nil, embedded, depth+1); err != nil || !bytes.Equal(alone, encoded) {
 			continue
 		}
