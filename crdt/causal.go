@@ -23,8 +23,9 @@ type causalCRDT struct {
 // sharedState is the part of a state that an ORMap shares with its values.
 type sharedState struct {
 	identity
-	context causalContext // contains every dot in the store
-	isDelta bool          // a delta also lists removed keys in its store, with an empty value
+	context  causalContext // contains every dot in the store
+	isDelta  bool          // a delta also lists removed keys in its store, with an empty value
+	recorder *recorder[causalCRDT]
 }
 
 // A mapUpdate collects the changes that ORMap.Update makes to a value.
@@ -90,10 +91,12 @@ func (c *causalCRDT) newDot() vclock.Dot {
 	return dot
 }
 
-// passToParent passes the delta of a change to the ORMap around this value, if there is one.
+// passToParent passes the delta of a change to the ORMap around this value, or else to Record.
 func (c *causalCRDT) passToParent(delta *causalCRDT) causalCRDT {
 	if c.update != nil {
 		c.update.delta.merge(delta)
+	} else {
+		c.shared.recorder.add(*delta)
 	}
 	return *delta
 }
@@ -114,6 +117,7 @@ func (c *causalCRDT) mergeAndListChanges(other *causalCRDT, changedKeys any) (ch
 		*c = newCausal("", other.store.newEmpty())
 	}
 	ours, theirs := c.shared, other.shared
+	ours.recorder.add(*other)
 	ours.checkReuse(ours.context.highestCounter(ours.replica), theirs.context.highestCounter(ours.replica))
 	info := mergeInfo{
 		ours:              &ours.context,

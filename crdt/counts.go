@@ -17,6 +17,7 @@ type counts struct {
 	// combined lists the replicas whose counts were added to another part by combine. The
 	// names are needed until no state contains their original parts.
 	combined []string
+	recorder *recorder[counts]
 }
 
 // A count is the part of one replica. It is never zero.
@@ -50,10 +51,13 @@ func (c *counts) add(up, down uint64) (delta counts) {
 	default:
 		c.parts = slices.Insert(c.parts, i, own)
 	}
-	return counts{parts: []count{own}}
+	delta.parts = []count{own}
+	c.recorder.add(delta)
+	return delta
 }
 
 func (c *counts) merge(other *counts) (changed bool) {
+	c.recorder.add(*other)
 	ownCounter := c.ownCounter()
 	theirParts := other.parts
 	if len(c.combined)+len(other.combined) > 0 {

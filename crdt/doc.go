@@ -70,7 +70,7 @@
 // # Deltas
 //
 // Every change returns a delta of the same type. Deltas can arrive in any order and repeatedly,
-// and several deltas can be merged into one before sending. To make up for lost ones, a replica
+// and several deltas can be merged into one before sending, as [Record] does. To make up for lost ones, a replica
 // sends the clock that Seen returns to a peer from time to time, and merges what Since returns
 // there:
 //

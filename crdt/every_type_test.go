@@ -33,6 +33,7 @@ type replica interface {
 	json.Unmarshaler
 	String() string
 	change(n int) replica
+	record(change func()) (delta replica, changed bool)
 	merge(other replica) (changed bool)
 	since(known vclock.Clock) replica
 	Seen() vclock.Clock

@@ -13,6 +13,7 @@ import (
 type GSet[E comparable] struct {
 	elements shrinkingMap[E, struct{}]
 	parent   *causalCRDT // the ORMap value that this set is a view of, or nil
+	recorder *recorder[GSet[E]]
 }
 
 // Add adds elements and returns the delta.
@@ -23,6 +24,7 @@ func (s *GSet[E]) Add(elements ...E) *GSet[E] {
 		delta.elements.put(element, struct{}{})
 	}
 	recordInMap(s.parent, delta)
+	s.recorder.add(*delta)
 	s.merge(delta)
 	return delta
 }
@@ -50,6 +52,7 @@ func (s *GSet[E]) All() iter.Seq[E] {
 // Merge merges another state or delta into s and reports whether s has changed.
 func (s *GSet[E]) Merge(other *GSet[E]) (changed bool) {
 	mustNotBeInMap(s.parent, mergedWithMap)
+	s.recorder.add(*other)
 	return s.merge(other)
 }
 

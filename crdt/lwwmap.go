@@ -18,6 +18,7 @@ type LWWMap[K comparable, V any] struct {
 	identity // only the name is used
 	writes   shrinkingMap[K, lwwWrite[V]]
 	parent   *causalCRDT // the ORMap value that this map is a view of, or nil
+	recorder *recorder[LWWMap[K, V]]
 }
 
 // NewLWWMap returns an empty map that is changed under the name replica, like
@@ -47,6 +48,7 @@ func (m *LWWMap[K, V]) addWrite(key K, write lwwWrite[V]) *LWWMap[K, V] {
 	delta := new(LWWMap[K, V])
 	delta.writes.put(key, write)
 	recordInMap(m.parent, delta)
+	m.recorder.add(*delta)
 	m.writes.put(key, write)
 	return delta
 }
@@ -86,6 +88,7 @@ func (m *LWWMap[K, V]) All() iter.Seq2[K, V] {
 // Merge merges another state or delta into m and reports whether m has changed.
 func (m *LWWMap[K, V]) Merge(other *LWWMap[K, V]) (changed bool) {
 	mustNotBeInMap(m.parent, mergedWithMap)
+	m.recorder.add(*other)
 	for key, theirs := range other.writes.all() {
 		if ours, found := m.writes.get(key); !found || theirs.isAfter(&ours) {
 			m.writes.put(key, theirs)

@@ -90,6 +90,7 @@ type LWWRegister[V any] struct {
 	identity // only the name is used
 	write    lwwWrite[V]
 	parent   *causalCRDT // the ORMap value that this register is a view of, or nil
+	recorder *recorder[LWWRegister[V]]
 }
 
 // NewLWWRegister returns a register without a value that is changed under the name replica. If
@@ -107,6 +108,7 @@ func (r *LWWRegister[V]) Set(stamp vclock.Stamp, value V) *LWWRegister[V] {
 	stamp = stampAfter(stamp, r.write.stamp, r.write.replica != "")
 	delta := &LWWRegister[V]{write: lwwWrite[V]{stamp: stamp, replica: r.name, value: value}}
 	recordInMap(r.parent, delta)
+	r.recorder.add(*delta)
 	r.write = delta.write
 	return delta
 }
@@ -120,6 +122,7 @@ func (r *LWWRegister[V]) Stamp() vclock.Stamp { return r.write.stamp }
 // Merge merges another state or delta into r and reports whether r has changed.
 func (r *LWWRegister[V]) Merge(other *LWWRegister[V]) (changed bool) {
 	mustNotBeInMap(r.parent, mergedWithMap)
+	r.recorder.add(*other)
 	if other.write.replica == "" || r.write.replica != "" && !other.write.isAfter(&r.write) {
 		return false
 	}

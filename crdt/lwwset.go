@@ -18,8 +18,9 @@ import (
 //
 // See Shapiro et al., 2011, section 3.3.3.
 type LWWSet[E comparable] struct {
-	changes shrinkingMap[E, lwwChange]
-	parent  *causalCRDT // the ORMap value that this set is a view of, or nil
+	changes  shrinkingMap[E, lwwChange]
+	parent   *causalCRDT // the ORMap value that this set is a view of, or nil
+	recorder *recorder[LWWSet[E]]
 }
 
 // An lwwChange is the last addition or removal of an element.
@@ -53,6 +54,7 @@ func (s *LWWSet[E]) change(change lwwChange, elements []E) *LWWSet[E] {
 		delta.changes.put(element, lwwChange{stampAfter(change.stamp, last.stamp, found), change.added})
 	}
 	recordInMap(s.parent, delta)
+	s.recorder.add(*delta)
 	s.merge(delta)
 	return delta
 }
@@ -92,6 +94,7 @@ func (s *LWWSet[E]) All() iter.Seq[E] {
 // Merge merges another state or delta into s and reports whether s has changed.
 func (s *LWWSet[E]) Merge(other *LWWSet[E]) (changed bool) {
 	mustNotBeInMap(s.parent, mergedWithMap)
+	s.recorder.add(*other)
 	return s.merge(other)
 }
 

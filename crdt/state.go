@@ -37,6 +37,7 @@ type State[S any] interface {
 	Since(known vclock.Clock) S
 
 	newEmpty() S // returns an empty read-only state; the receiver may be nil
+	record(change func()) (delta S, changed bool)
 	valueJSON() ([]byte, error)
 }
 

@@ -14,9 +14,10 @@ import (
 //
 // See Shapiro et al., 2011, section 3.3.2.
 type TwoPhaseSet[E comparable] struct {
-	added   GSet[E] // without removed elements
-	removed GSet[E]
-	parent  *causalCRDT // the ORMap value that this set is a view of, or nil
+	added    GSet[E] // without removed elements
+	removed  GSet[E]
+	parent   *causalCRDT // the ORMap value that this set is a view of, or nil
+	recorder *recorder[TwoPhaseSet[E]]
 }
 
 // Add adds elements and returns the delta. Elements that were ever removed stay removed.
@@ -24,6 +25,7 @@ func (s *TwoPhaseSet[E]) Add(elements ...E) *TwoPhaseSet[E] {
 	delta := new(TwoPhaseSet[E])
 	delta.added.Add(elements...)
 	recordInMap(s.parent, delta)
+	s.recorder.add(*delta)
 	s.merge(delta)
 	return delta
 }
@@ -34,6 +36,7 @@ func (s *TwoPhaseSet[E]) Remove(elements ...E) *TwoPhaseSet[E] {
 	delta := new(TwoPhaseSet[E])
 	delta.removed.Add(elements...)
 	recordInMap(s.parent, delta)
+	s.recorder.add(*delta)
 	s.merge(delta)
 	return delta
 }
@@ -53,6 +56,7 @@ func (s *TwoPhaseSet[E]) All() iter.Seq[E] { return s.added.All() }
 // Merge merges another state or delta into s and reports whether s has changed.
 func (s *TwoPhaseSet[E]) Merge(other *TwoPhaseSet[E]) (changed bool) {
 	mustNotBeInMap(s.parent, mergedWithMap)
+	s.recorder.add(*other)
 	return s.merge(other)
 }
 
