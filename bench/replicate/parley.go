@@ -39,7 +39,7 @@ func startParley() (nodes []node) {
 }
 
 func (n parleyNode) add(name, element string) {
-	check(n.store.Update(context.Background(), name, func(s set) set { return s.Add(element) }))
+	check(n.store.Update(context.Background(), name, func(s set) { s.Add(element) }))
 }
 
 func (n parleyNode) size(name string) (size int) {

@@ -144,8 +144,34 @@ func (s *Store[S]) confirm(ctx context.Context, from string, cursors []position)
 			return err
 		}
 		if s.problems.writers[cursor.writer] || s.problems.hasRefused(from) {
-			return errors.New("replicate: this node cannot decode a value of the caller: see its Status")
+			return errUndecodable
 		}
+	}
+	return s.confirmTakeovers(ctx, from)
+}
+
+var errUndecodable = errors.New("replicate: this node cannot decode a value of the caller: see its Status")
+
+// confirmTakeovers waits until this node has compared its values with a peer since it last took
+// over cursors. The caller holds mu.
+func (s *Store[S]) confirmTakeovers(ctx context.Context, from string) error {
+	p, takeovers := s.findPeer(from), s.takeovers
+	if takeovers == 0 {
+		return nil
+	}
+	if p == nil {
+		return fmt.Errorf("replicate: %q is not among the peers of this node", from)
+	}
+	hasCompared := func() bool { return p.takeovers >= takeovers }
+	if !hasCompared() {
+		p.comparisonsDue = overdue
+		p.wake.send()
+	}
+	if err := s.await(ctx, hasCompared); err != nil {
+		return err
+	}
+	if p.refusedValue && len(s.problems.refused) > 0 {
+		return errUndecodable
 	}
 	return nil
 }

@@ -100,14 +100,14 @@ func runSets(t *testing.T, test func(c sets)) {
 	runCluster(t, sim.Config{}, crdt.NewORSet[string], func(c *cluster[set]) { test(sets{c}) })
 }
 
-func adding(elements ...string) func(set) set { return func(s set) set { return s.Add(elements...) } }
+func adding(elements ...string) func(set) { return func(s set) { s.Add(elements...) } }
 
 func (c sets) add(node, name string, elements ...string) {
 	c.NoError(c.nodes[node].Update(c.ctx, name, adding(elements...)))
 }
 
 func (c sets) remove(node, name, element string) {
-	c.NoError(c.nodes[node].Update(c.ctx, name, func(s set) set { return s.Remove(element) }))
+	c.NoError(c.nodes[node].Update(c.ctx, name, func(s set) { s.Remove(element) }))
 }
 
 func (c sets) elements(node, name string) (elements []string) {

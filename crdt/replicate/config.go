@@ -51,7 +51,9 @@ type Config struct {
 	Storage raft.Storage
 	// Restored must be set for the first start from a backup of the Storage. The node then takes a
 	// new replica name, because new updates would otherwise collide with those that it made after
-	// the backup. It also does so as soon as a peer shows that the Storage is old.
+	// the backup. Without Restored, it keeps its name only if all its peers have answered before its
+	// first update, and none is ahead of the Storage. That check misses updates that only a node
+	// outside the list has, or that have followed one which reached no peer.
 	Restored bool
 
 	// MaxValues is the number of names, deleted ones included, at which this node refuses to add

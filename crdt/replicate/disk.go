@@ -58,6 +58,10 @@ func (s *Store[S]) load() error {
 	for _, v := range s.table.byName {
 		s.compact(*v) // finds the values that cannot be decoded
 	}
+	s.mayBeOld, s.former = id.Disk != s.instance, s.history.allCursors()
+	if state.Snapshot.Index > 0 || len(state.Entries) > 0 {
+		s.takeovers++
+	}
 	if s.config.Restored {
 		s.replaceWriter()
 	}

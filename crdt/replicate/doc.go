@@ -8,7 +8,7 @@
 //	...
 //	defer carts.Close()
 //	err = carts.Ready(ctx) // this node has caught up
-//	err = carts.Update(ctx, "ann", func(s *crdt.ORSet[string]) *crdt.ORSet[string] { return s.Add("milk") })
+//	err = carts.Update(ctx, "ann", func(s *crdt.ORSet[string]) { s.Add("milk") })
 //	err = carts.View(ctx, "ann", func(s *crdt.ORSet[string]) { n = s.Len() })
 //
 // A [Store] holds values of one type. It suits up to about 50 nodes, each of which has all values
@@ -30,7 +30,8 @@
 //     first update.
 //   - Deleted names count toward Config.MaxValues for ever. Put short-lived keys into a crdt.ORMap.
 //   - Without a Storage, a node has a new replica name after each start, which adds about 20 bytes
-//     to every value that it changes.
+//     to every value that it changes. With one, that happens only if it makes its first update
+//     before all peers have answered.
 //   - Set Config.Restored if the Storage comes from a backup.
 //   - Do not call Prune or Compact on a value, because peers bring back what they remove.
 //     crdt.BoundedCounter is not supported, because its rights need fixed replica names.

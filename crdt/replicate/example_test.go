@@ -39,7 +39,7 @@ func Example() {
 	}
 	for _, views := range nodes {
 		check(views.Ready(ctx))
-		check(views.Update(ctx, "/home", func(n *crdt.GCounter) *crdt.GCounter { return n.Add(1) }))
+		check(views.Update(ctx, "/home", func(n *crdt.GCounter) { n.Add(1) }))
 		check(views.Wait(ctx, 1))
 	}
 	check(nodes["a"].View(ctx, "/home", func(n *crdt.GCounter) { fmt.Println(n.Value(), "views") }))
@@ -82,8 +82,8 @@ func Example_featureFlags() {
 	}
 
 	check(nodes["a"].Ready(ctx))
-	check(nodes["a"].Update(ctx, "new-checkout", func(f flag) flag {
-		return f.Set(clock.Now(), Rollout{Percent: 10, Regions: []string{"eu"}})
+	check(nodes["a"].Update(ctx, "new-checkout", func(f flag) {
+		f.Set(clock.Now(), Rollout{Percent: 10, Regions: []string{"eu"}})
 	}))
 	for name := range nodes["b"].Changes(ctx) {
 		err := nodes["b"].View(ctx, name, func(f flag) {
@@ -131,7 +131,7 @@ func Example_presence() {
 	for name, user := range map[string]string{"a": "ann", "b": "ben"} {
 		check(nodes[name].Ready(ctx))
 		check(nodes[name].Delete(ctx, name)) // the users from before a restart
-		check(nodes[name].Update(ctx, name, func(s users) users { return s.Add(user) }))
+		check(nodes[name].Update(ctx, name, func(s users) { s.Add(user) }))
 		check(nodes[name].Wait(ctx, 1))
 	}
 

@@ -22,9 +22,12 @@ type peer struct {
 	wake signal
 	stop context.CancelFunc
 
-	caughtUp       time.Time
-	err            error // of the last repair
-	comparisonsDue int
+	caughtUp        time.Time
+	err             error // of the last repair
+	comparisonsDue  int
+	hasShownCursors bool
+	takeovers       uint64 // Store.takeovers after the last comparison
+	refusedValue    bool   // in the last comparison
 }
 
 // SetPeers replaces Config.Peers. The updates of a removed node stay.
@@ -200,7 +203,7 @@ func (s *Store[S]) Wait(ctx context.Context, n int) error {
 // askToConfirm asks until the peer has reached the cursors, or ctx ends.
 func (s *Store[S]) askToConfirm(ctx context.Context, name string, cursors []position) (reason error) {
 	for {
-		_, err := s.ask(ctx, &session{peer: name}, request{kind: askConfirm, cursors: cursors})
+		err := s.askToConfirmOnce(ctx, &session{peer: name}, cursors)
 		if err == nil {
 			return nil
 		}
@@ -211,4 +214,13 @@ func (s *Store[S]) askToConfirm(ctx context.Context, name string, cursors []posi
 			return reason
 		}
 	}
+}
+
+func (s *Store[S]) askToConfirmOnce(ctx context.Context, with *session, cursors []position) error {
+	for some := range slices.Chunk(cursors, maxList) {
+		if _, err := s.ask(ctx, with, request{kind: askConfirm, cursors: some}); err != nil {
+			return err
+		}
+	}
+	return nil
 }

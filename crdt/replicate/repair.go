@@ -54,20 +54,6 @@ func (s *Store[S]) acceptDeltas(from string, records batch, count *uint64) {
 	s.announceProgress()
 }
 
-// detectOldStorage takes a new ID if a peer has a delta of this node that this node lacks. The
-// caller holds mu.
-func (s *Store[S]) detectOldStorage(onPeer position) {
-	if onPeer.writer == s.writer && !s.history.hasReached(onPeer) {
-		s.replaceWriter()
-		s.stats.OldStorages++
-	}
-}
-
-func (s *Store[S]) replaceWriter() {
-	s.former = append(s.former, s.history.cursor(s.writer))
-	s.commit(record{kind: recordWriter, position: position{writer: randomID()}})
-}
-
 // repair gets all that a peer has now: as deltas if the peer still has them, or as whole values.
 func (s *Store[S]) repair(ctx context.Context, p *peer) (peerIsReady bool, err error) {
 	with := &session{peer: p.name, began: time.Now()}
@@ -82,6 +68,7 @@ func (s *Store[S]) repair(ctx context.Context, p *peer) (peerIsReady bool, err e
 	for _, cursor := range theirs.cursors {
 		s.detectOldStorage(cursor)
 	}
+	p.hasShownCursors = true
 	s.mu.Unlock()
 	if err := s.fetchDeltas(ctx, with, theirs.cursors); err != nil {
 		return false, err
@@ -150,7 +137,11 @@ func (s *Store[S]) mustCompare(p *peer, theirs reply) bool {
 func (s *Store[S]) endComparison(p *peer, with *session, theirs reply) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !theirs.ready && len(s.history.behind(theirs.cursors)) > 0 { // the peer may have refused data
+	isBehind := len(s.history.behind(theirs.cursors)) > 0
+	if isBehind {
+		s.takeovers++
+	}
+	if !theirs.ready && isBehind { // the peer may have refused data
 		for _, other := range s.peers {
 			other.comparisonsDue = overdue
 		}
@@ -165,7 +156,7 @@ func (s *Store[S]) endComparison(p *peer, with *session, theirs reply) {
 			s.problems.forgetRefusal(name)
 		}
 	}
-	p.comparisonsDue = 0
+	p.comparisonsDue, p.takeovers, p.refusedValue = 0, s.takeovers, with.refusedValue
 	p.caughtUp, p.err = with.began, nil
 	s.ready = s.ready || theirs.ready
 }

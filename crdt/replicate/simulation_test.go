@@ -18,6 +18,8 @@ type simulation struct {
 	random  *rand.Rand
 	backups map[string]*raft.MemoryStorage
 	want    map[string]int64
+
+	hasHiddenRestore bool
 }
 
 func TestSimulationEndsWithEqualBytesAndExactCounts(t *testing.T) {
@@ -27,7 +29,7 @@ func TestSimulationEndsWithEqualBytesAndExactCounts(t *testing.T) {
 			network.Uneven = &sim.Uneven{}
 		}
 		runCluster(t, network, crdt.NewORMap[string, *crdt.PNCounter], func(c *cluster[counters]) {
-			s := simulation{c, c.Rand("test"), map[string]*raft.MemoryStorage{}, map[string]int64{}}
+			s := simulation{c, c.Rand("test"), map[string]*raft.MemoryStorage{}, map[string]int64{}, false}
 			c.config.HistoryBytes = []int{1 << 10, 4 << 10, 1 << 20}[seed%3]
 			c.config.Peers = []string{"a", "b", "c", "d"}[:3+s.random.IntN(2)]
 			for _, node := range c.config.Peers {
@@ -46,8 +48,8 @@ func TestSimulationEndsWithEqualBytesAndExactCounts(t *testing.T) {
 func (s *simulation) anyNode() string { return s.config.Peers[s.random.IntN(len(s.config.Peers))] }
 
 func (s *simulation) add(node, name string, n int64) {
-	s.NoError(s.nodes[node].Update(s.ctx, name, func(m counters) counters {
-		return m.Update("n", func(c *crdt.PNCounter) { c.Add(n) })
+	s.NoError(s.nodes[node].Update(s.ctx, name, func(m counters) {
+		m.Update("n", func(c *crdt.PNCounter) { c.Add(n) })
 	}))
 }
 
@@ -60,7 +62,7 @@ func (s *simulation) step() {
 	case n < 70:
 		s.add(node, "unstable", 1)
 	case n < 73:
-		s.NoError(s.nodes[node].Update(s.ctx, "unstable", func(m counters) counters { return m.Remove("n") }))
+		s.NoError(s.nodes[node].Update(s.ctx, "unstable", func(m counters) { m.Remove("n") }))
 	case n < 76:
 		s.NoError(s.nodes[node].Delete(s.ctx, "unstable"))
 	case n < 79:
@@ -90,7 +92,9 @@ func (s *simulation) replaceDisk(node string) {
 	}
 	s.crash(node)
 	s.disks[node] = raft.NewMemoryStorage()
-	if s.config.Restored = s.random.IntN(2) == 0; s.config.Restored {
+	if s.random.IntN(3) > 0 {
+		s.config.Restored = s.random.IntN(2) == 0
+		s.hasHiddenRestore = s.hasHiddenRestore || !s.config.Restored
 		s.disks[node] = s.backups[node].Clone()
 	}
 	s.start(node)
@@ -119,6 +123,6 @@ func (s *simulation) checkEnd() {
 	for _, node := range s.nodes {
 		s.True(node.Status().Ready)
 		s.Empty(node.Status().Undecodable)
-		s.Zero(node.Stats().OldStorages)
+		s.True(s.hasHiddenRestore || node.Stats().OldStorages == 0)
 	}
 }

@@ -37,14 +37,14 @@ func (d *slowDisk) CreateSnapshot(info raft.SnapshotInfo) (raft.SnapshotWriter, 
 	return d.MemoryStorage.CreateSnapshot(info)
 }
 
-func increment(n *crdt.GCounter) *crdt.GCounter { return n.Add(1) }
+func increment(n *crdt.GCounter) { n.Add(1) }
 
 func TestRestartsOnAWALKeepTheCountAndTheSize(t *testing.T) {
 	dir, node := t.TempDir(), must(mem.NewNetwork().Join("a"))
 	defer node.Close()
 	for i := range 12 {
 		log := must(wal.Open(dir, wal.Config{SegmentSize: 4096}))
-		store := must(replicate.Start(crdt.NewGCounter, replicate.Config{Transport: node, Service: "s", Storage: log, HistoryBytes: 1024}))
+		store := must(replicate.Start(crdt.NewGCounter, replicate.Config{Transport: node, Service: "s", Peers: []string{"a"}, Storage: log, HistoryBytes: 1024}))
 		require.NoError(t, store.Update(t.Context(), "n", increment))
 		require.NoError(t, store.View(t.Context(), "n", func(n *crdt.GCounter) {
 			require.EqualValues(t, i+1, n.Value())
@@ -154,7 +154,7 @@ func TestUndecodableValueStopsNoOther(t *testing.T) {
 			c.config.HistoryBytes, c.disks["b"] = history, raft.NewMemoryStorage()
 			c.start("a", "b")
 			write := func(name string, u user) {
-				c.NoError(c.nodes["a"].Update(c.ctx, name, func(r register) register { return r.Set(1, u) }))
+				c.NoError(c.nodes["a"].Update(c.ctx, name, func(r register) { r.Set(1, u) }))
 			}
 			write("saved", user{"Ann", "ann@example.com"})
 			c.sleep(time.Second)

@@ -26,8 +26,12 @@ func convergesAlone[S crdt.State[S]](t *testing.T, newValue func(string) S, chan
 			c.start("a", "b")
 			random := c.Rand("test")
 			for range 100 {
-				node, change := c.nodes[c.config.Peers[random.IntN(2)]], changes[random.IntN(len(changes))]
-				c.NoError(node.Update(c.ctx, "x", func(s S) S { return change(s, random.IntN(8)) }))
+				node := c.nodes[c.config.Peers[random.IntN(2)]]
+				c.NoError(node.Update(c.ctx, "x", func(s S) {
+					for range 1 + random.IntN(3) {
+						changes[random.IntN(len(changes))](s, random.IntN(8))
+					}
+				}))
 				time.Sleep(time.Millisecond)
 			}
 			for _, node := range c.nodes {

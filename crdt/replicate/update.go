@@ -3,41 +3,38 @@ package replicate
 import (
 	"context"
 	"fmt"
-	"reflect"
+
+	"github.com/parley-go/parley/crdt"
 )
 
-// Update changes a value, which is empty if the name is new or was deleted. change must return the
-// delta of all its changes, or nil if it has made none:
-//
-//	delta := cart.Add("tea")
-//	delta.Merge(cart.Remove("coffee"))
-//	return delta
-//
-// Only the delta is saved and sent. If it lacks a change of a value of up to about 1 KiB, Update
-// returns ErrInvalid. Larger values are not checked.
+// Update changes a value, which is empty if the name is new or was deleted. All changes that change
+// makes are saved and sent together, as one delta of [crdt.Record].
 //
 // The functions of Update and View run one at a time for each name. They must not keep the value,
 // and must not call Update or View with the same name.
 //
 // If change panics, or the delta cannot be encoded or exceeds a limit, the value stays as it was.
 // If ctx ends or the Store stops after change has run, the update may still take effect.
-func (s *Store[S]) Update(ctx context.Context, name string, change func(value S) (delta S)) error {
+func (s *Store[S]) Update(ctx context.Context, name string, change func(value S)) error {
 	if err := s.update(ctx, name, change); err != nil || s.disk == nil {
 		return err
 	}
 	return s.flush(ctx)
 }
 
-func (s *Store[S]) update(ctx context.Context, name string, change func(S) S) error {
+func (s *Store[S]) update(ctx context.Context, name string, change func(S)) error {
 	if err := s.takeTurn(ctx, name); err != nil {
 		return err
 	}
 	defer s.endTurn(name)
+	s.mu.Lock()
+	s.chooseWriter()
+	s.mu.Unlock()
 	v, d, err := s.takeDecoded(name)
 	if err != nil {
 		return err
 	}
-	data, err := s.encodeDelta(v, &d, change(d.state))
+	data, err := s.encodeChange(v, d.state, change)
 	if err != nil {
 		return fmt.Errorf("updating %q: %w", name, err)
 	}
@@ -56,41 +53,20 @@ func (s *Store[S]) update(ctx context.Context, name string, change func(S) S) er
 	return nil
 }
 
-// encodeDelta checks and encodes the delta that has led from v to d. It returns nil for no delta.
-func (s *Store[S]) encodeDelta(v value, d *decoded[S], delta S) (data []byte, err error) {
-	received := s.newValue("")
-	if !reflect.ValueOf(delta).IsZero() {
-		if data, err = delta.MarshalBinary(); err != nil {
-			return nil, err
-		}
-		if err := s.checkSize(v, d.state, len(data)); err != nil {
-			return nil, err
-		}
-		if err := received.UnmarshalBinary(data); err != nil {
-			return nil, err
-		}
+// encodeChange changes the decoded state of v and returns the delta, or nil if there is none.
+func (s *Store[S]) encodeChange(v value, state S, change func(S)) ([]byte, error) {
+	delta, changed := crdt.Record(state, change)
+	if !changed {
+		return nil, nil
 	}
-	return data, s.checkComplete(v, d, received)
-}
-
-// checkComplete refuses a delta that lacks a change of a small value. It reads the whole value.
-func (s *Store[S]) checkComplete(v value, d *decoded[S], delta S) error {
-	if v.bytes > smallValue {
-		d.onPeers = nil
-		return nil
+	data, err := delta.MarshalBinary()
+	if err != nil {
+		return nil, err
 	}
-	if d.onPeers == nil {
-		d.onPeers = &decoded[S]{state: s.newValue("")}
+	if err := s.checkSize(v, state, len(data)); err != nil {
+		return nil, err
 	}
-	onPeers := d.onPeers.state
-	if err := s.mergeParts(onPeers, v.partsSince(d.onPeers.added)); err != nil {
-		return err
-	}
-	d.onPeers.added = v.added
-	if onPeers.Merge(delta); onPeers.Merge(d.state) {
-		return fmt.Errorf("%w: the delta lacks a change: merge the deltas of all changes", ErrInvalid)
-	}
-	return nil
+	return data, s.checkDecodable(data)
 }
 
 // checkSize refuses an update that grows a value beyond the limit.
@@ -128,8 +104,9 @@ func (s *Store[S]) publish(name string, generation uint64, data []byte) {
 	s.stats.Updates++
 }
 
-// View calls read with this node's copy of a value, or returns ErrNotFound. read must not change
-// the value, and follows the rules of [Store.Update]. It may see an update that is still being saved.
+// View calls read with this node's copy of a value, or returns ErrNotFound. read follows the rules
+// of [Store.Update], and may see an update that is still being saved. If it changes the value, the
+// change is undone and the error is ErrInvalid.
 func (s *Store[S]) View(ctx context.Context, name string, read func(value S)) error {
 	if err := s.takeTurn(ctx, name); err != nil {
 		return err
@@ -142,7 +119,9 @@ func (s *Store[S]) View(ctx context.Context, name string, read func(value S)) er
 	if len(v.parts) == 0 {
 		return s.whyMissing(name)
 	}
-	read(d.state)
+	if _, changed := crdt.Record(d.state, read); changed {
+		return fmt.Errorf("%w: the function of View has changed %q: use Update", ErrInvalid, name)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.keepDecoded(name, d)
@@ -159,6 +138,7 @@ func (s *Store[S]) Delete(ctx context.Context, name string) error {
 	s.mu.Lock()
 	err := s.admit(ctx, name)
 	if err == nil {
+		s.chooseWriter()
 		s.publish(name, s.table.get(name).generation+1, nil)
 	}
 	s.mu.Unlock()

@@ -21,7 +21,7 @@ func TestUpdateThatCannotBeEncodedChangesNothing(t *testing.T) {
 	runCluster(t, sim.Config{}, crdt.NewORSet[time.Time], func(c *cluster[times]) {
 		c.start("a", "b")
 		add := func(name string, at time.Time) error {
-			return c.nodes["a"].Update(c.ctx, name, func(s times) times { return s.Add(at) })
+			return c.nodes["a"].Update(c.ctx, name, func(s times) { s.Add(at) })
 		}
 		c.NoError(add("old", time.Unix(1, 0).UTC()))
 		before := c.encodings("a")
@@ -40,15 +40,13 @@ func TestFailedUpdateChangesNothing(t *testing.T) {
 		c.config.MaxValues, c.config.MaxValueBytes = 2, 1500
 		c.start("a")
 		a := c.nodes["a"]
-		c.ErrorContains(a.Update(c.ctx, "new", func(s set) set { s.Add("x"); return s.Add("y") }), "lacks a change")
-		c.ErrorContains(a.Update(c.ctx, "new", func(s set) set { s.Add("x"); return nil }), "lacks a change")
-		c.NoError(a.Update(c.ctx, "new", func(set) set { return nil }))
+		c.NoError(a.Update(c.ctx, "new", func(s set) { s.Remove("x") }))
 		c.add("a", "cart", kilobytes(1)...)
 		c.NoError(a.Delete(c.ctx, "deleted"))
 		before := c.encodings("a")
 
-		c.ErrorContains(a.Update(c.ctx, "cart", func(s set) set { s.Clear(); return s.Add("y") }), "lacks a change")
-		c.Panics(func() { a.Update(c.ctx, "cart", func(s set) set { s.Clear(); panic("bug") }) })
+		c.ErrorIs(a.View(c.ctx, "cart", adding("x")), replicate.ErrInvalid)
+		c.Panics(func() { a.Update(c.ctx, "cart", func(s set) { s.Clear(); panic("bug") }) })
 		c.ErrorContains(a.Update(c.ctx, "cart", adding(kilobytes(2)...)), "MaxValueBytes is 1500")
 		c.ErrorIs(a.Update(c.ctx, "cart", adding(kilobytes(9)...)), replicate.ErrTooLarge)
 		c.ErrorContains(a.Update(c.ctx, "third", adding("x")), "MaxValues is 2")
@@ -78,18 +76,18 @@ func TestValueAboveTheLimitCanShrink(t *testing.T) {
 func TestSlowFunctionDelaysOnlyCallsWithItsName(t *testing.T) {
 	runSets(t, func(c sets) {
 		c.start("a", "b")
-		c.NoError(c.nodes["a"].Update(c.ctx, "cart", func(s set) set {
+		c.NoError(c.nodes["a"].Update(c.ctx, "cart", func(s set) {
 			c.ErrorIs(c.nodes["a"].View(c.within(time.Second), "cart", func(set) {}), context.DeadlineExceeded)
 			c.add("a", "other", "x")
 			c.add("b", "cart", "tea")
 			c.NoError(c.nodes["b"].Wait(c.within(time.Second), 1))
-			return s.Add("milk")
+			s.Add("milk")
 		}))
 		c.Equal([]string{"milk", "tea"}, c.elements("a", "cart"))
 
-		c.NoError(c.nodes["a"].Update(c.ctx, "cart", func(s set) set {
+		c.NoError(c.nodes["a"].Update(c.ctx, "cart", func(s set) {
 			c.NoError(c.nodes["a"].Delete(c.ctx, "cart"))
-			return s.Add("eggs")
+			s.Add("eggs")
 		}))
 		c.requireMissing("a", "cart")
 	})
@@ -136,4 +134,20 @@ func TestStartNamesEveryInvalidField(t *testing.T) {
 	for _, field := range []string{"Transport", "Service", "Cluster", "peers", "MaxValues", "MaxValueBytes", "HistoryBytes"} {
 		require.ErrorContains(t, err, field)
 	}
+}
+
+func TestEveryChangeOfALargeValueIsKept(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.start("a", "b")
+		old := kilobytes(20)
+		c.add("a", "cart", old...)
+		c.NoError(c.nodes["a"].Update(c.ctx, "cart", func(s set) {
+			s.Remove(old[0])
+			s.Add("milk")
+			s.Merge(crdt.NewORSet[string]("import").Add("tea"))
+		}))
+		c.NoError(c.nodes["a"].Wait(c.within(time.Second), 1))
+		c.Equal(append(old[1:], "milk", "tea"), c.elements("b", "cart"))
+		c.requireEqualBytes("a", "b")
+	})
 }

@@ -66,13 +66,13 @@ func run(out io.Writer) (err error) {
 func shop(ctx context.Context, out io.Writer, devices []device) error {
 	ann, ben := devices[0].carts, devices[1].carts
 	if err := errors.Join(
-		ann.Update(ctx, cartName, func(c cart) cart { return c.Add("milk", "eggs") }),
+		ann.Update(ctx, cartName, func(c cart) { c.Add("milk", "eggs") }),
 		goOnline(ctx, devices),
 		show(ctx, out, "The cart is filled, and all devices have it:", devices),
 
 		setPeers(devices, nil),
-		ben.Update(ctx, cartName, func(c cart) cart { return c.Add("milk", "bread") }),
-		ann.Update(ctx, cartName, func(c cart) cart { return c.Remove("milk") }),
+		ben.Update(ctx, cartName, func(c cart) { c.Add("milk", "bread") }),
+		ann.Update(ctx, cartName, func(c cart) { c.Remove("milk") }),
 		show(ctx, out, "Offline, Ben adds milk and bread, while Ann removes the milk:", devices),
 
 		goOnline(ctx, devices),

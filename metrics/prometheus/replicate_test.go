@@ -20,7 +20,7 @@ func TestReplicate(t *testing.T) {
 	flags, err := replicate.Start(crdt.NewEWFlag, replicate.Config{Transport: node, Service: "flags", Peers: []string{"b"}})
 	require.NoError(t, err)
 	defer flags.Close()
-	require.NoError(t, flags.Update(t.Context(), "dark", (*crdt.EWFlag).Enable))
+	require.NoError(t, flags.Update(t.Context(), "dark", func(f *crdt.EWFlag) { f.Enable() }))
 	collector := metrics.New()
 	require.NoError(t, collector.Add("flags", flags))
 	text, err := testutil.CollectAndFormat(collector, expfmt.TypeTextPlain, "parley_replicate_values", "parley_replicate_ready")

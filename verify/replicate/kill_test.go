@@ -74,8 +74,8 @@ func execute(store *replicate.Store[counters], command, key string) (answer stri
 	defer cancel()
 	switch command {
 	case "add":
-		return "ok", store.Update(ctx, "all", func(m counters) counters {
-			return m.Update(key, func(n *crdt.GCounter) { n.Add(1) })
+		return "ok", store.Update(ctx, "all", func(m counters) {
+			m.Update(key, func(n *crdt.GCounter) { n.Add(1) })
 		})
 	case "wait":
 		return "ok", store.Wait(ctx, 2)
