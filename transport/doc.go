@@ -44,6 +44,10 @@
 //
 // # What to know
 //
+// A protocol of this module, such as a raft.Host or a quorum.Store, does not start if another
+// one uses its service name on the same node. That check needs tcp, mem or sim. If you wrap one
+// of them in a type of your own, give the type a method Unwrap() Transport.
+//
 // A message may be lost, for example with its connection. Use a call if the sender has to
 // know.
 //

@@ -34,6 +34,8 @@ type intercepted struct {
 	next         CallFunc // the method value Transport.Call, made once to save an allocation for each call
 }
 
+func (t *intercepted) Unwrap() Transport { return t.Transport }
+
 func (t *intercepted) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
 	if t.interceptors.Call == nil {
 		return t.Transport.Call(ctx, to, service, request)

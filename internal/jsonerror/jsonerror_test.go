@@ -1,0 +1,16 @@
+package jsonerror
+
+import (
+	"encoding/json"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestErrorsAreTextInJSON(t *testing.T) {
+	text, err := json.Marshal([]error{New(`a "b"`), Wrap(io.EOF), Wrap(nil)})
+	require.NoError(t, err)
+	require.JSONEq(t, `["a \"b\"", "EOF", null]`, string(text))
+	require.ErrorIs(t, Wrap(io.EOF), io.EOF)
+}

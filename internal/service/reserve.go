@@ -1,0 +1,49 @@
+package service
+
+import (
+	"fmt"
+	"sync"
+
+	"github.com/parley-go/parley/transport"
+)
+
+// Reservations has the service names that the protocols of one node use. A transport embeds it,
+// under an alias that is not exported, so that Reserve finds it. The zero value is ready to use.
+type Reservations struct {
+	names sync.Map // the keys are strings
+}
+
+func (r *Reservations) reservedNames() *sync.Map { return &r.names }
+
+// Reserve returns an error if a protocol has reserved the name on this node already. A protocol
+// calls it before it touches its storage or registers a handler, because a second handler would
+// replace the first. It calls release after it has stopped its handlers, or if its start fails.
+// release may be called more than once.
+//
+// Reserve always succeeds if Find does not lead to a transport of this module.
+func Reserve(t transport.Transport, name string) (release func(), err error) {
+	owner, ok := Find[interface{ reservedNames() *sync.Map }](t)
+	if !ok {
+		return func() {}, nil
+	}
+	names := owner.reservedNames()
+	if _, taken := names.LoadOrStore(name, true); taken {
+		return nil, fmt.Errorf("the service %q is in use on node %q: close its first user, or choose another service name", name, t.Local())
+	}
+	return sync.OnceFunc(func() { names.Delete(name) }), nil
+}
+
+// Find returns the first transport that is a T: t itself, or one that it wraps and returns from a
+// method Unwrap.
+func Find[T any](t transport.Transport) (found T, ok bool) {
+	for {
+		if found, ok = t.(T); ok {
+			return found, true
+		}
+		wrapper, wraps := t.(interface{ Unwrap() transport.Transport })
+		if !wraps {
+			return found, false
+		}
+		t = wrapper.Unwrap()
+	}
+}
