@@ -90,7 +90,7 @@ type Config struct {
 	// [DefaultMaxHintBytes]. Above the limit, the node drops new hints.
 	MaxHintBytes int
 	// Service is the name under which the nodes call each other, so that several
-	// stores can share a Transport: default [DefaultService].
+	// stores can share a Transport: default [DefaultService]. Start fails if the name is in use.
 	Service string
 	// Now returns the wall clock time: default time.Now. The clock may jump.
 	Now func() time.Time

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/parley-go/parley/internal/jsonerror"
 	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/quorum/internal/placement"
 )
@@ -43,7 +44,7 @@ func (n *node) withLastErrors(s *core.State, err error) error {
 	return err
 }
 
-// Status describes a node and the members as it knows them.
+// Status describes a node and the members as it knows them. In JSON, its errors are text.
 type Status struct {
 	Node        string
 	Member      bool         // the node is in Epoch, or is still leaving
@@ -59,6 +60,7 @@ type Status struct {
 	Cluster  string  // random identity that all members share; empty before the cluster is founded
 	Progress float64 // estimated share of its keys that the node has copied, from 0 to 1
 	Waiting  string  // for people: why the node is not ready or a change has not ended; otherwise empty
+	N, R, W  int     // those of the Config, with their defaults
 }
 
 // PeerStatus describes another member as this node knows it.
@@ -83,7 +85,8 @@ func (n *node) Status() Status {
 	status := Status{
 		Node: n.self, Member: s.IsMember(), Ready: s.IsReady() && n.ctx.Err() == nil, Incarnation: s.Incarnation(),
 		Epoch: Epoch(s.View().Epochs[placement.New]), Changing: s.View().IsChanging(),
-		Err: cmp.Or(s.ClusterError(), n.storageError()), Progress: float64(n.percentCopied(s)) / 100,
+		Err: jsonerror.Wrap(cmp.Or(s.ClusterError(), n.storageError())), Progress: float64(n.percentCopied(s)) / 100,
+		N: n.config.N, R: n.config.R, W: n.config.W,
 	}
 	status.Epoch.Nodes = slices.Clone(status.Epoch.Nodes)
 	if s.Cluster() != 0 {
@@ -93,7 +96,7 @@ func (n *node) Status() Status {
 		status.Waiting = n.explainWait(s, status.Err)
 	}
 	for p := range s.Peers {
-		peer := PeerStatus{Node: p.Name, Incarnation: p.Incarnation, Copied: p.Copied != nil, Equal: p.Equal, Err: p.Err}
+		peer := PeerStatus{Node: p.Name, Incarnation: p.Incarnation, Copied: p.Copied != nil, Equal: p.Equal, Err: jsonerror.Wrap(p.Err)}
 		if r := p.Report; r != nil {
 			peer.KnowsIncarnation, peer.Reachable = r.YourIncarnation == s.Incarnation(), p.Failures == 0
 			peer.Keys, peer.Progress = r.Keys, float64(r.Percent)/100
