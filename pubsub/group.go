@@ -76,7 +76,7 @@ type Group struct {
 	Lease time.Duration
 
 	// MaxRun is how long a handler may run. Then its context ends, and its lease is no
-	// longer renewed. The default is 10 min.
+	// longer renewed. At least 1 ms. The default is 10 min.
 	MaxRun time.Duration
 
 	// Window is how many messages of the group may be leased or retrying, up to 1,000,000.
@@ -89,7 +89,7 @@ type Group struct {
 	Logger *slog.Logger
 
 	// Grace is how long running handlers may continue after the context of Consume has ended.
-	// Their leases are renewed meanwhile. By default their contexts end at once.
+	// Their leases are renewed meanwhile. At least 1 ms. By default their contexts end at once.
 	Grace time.Duration
 }
 
@@ -123,8 +123,8 @@ func (g Group) check() error {
 	check.Field(g.Concurrent >= 0 && g.Concurrent <= maxConcurrent, "Concurrent", g.Concurrent, "from 1 to 10,000")
 	check.Field(g.MaxDeliveries > 0, "MaxDeliveries", g.MaxDeliveries, "at least 1")
 	check.Field(g.Lease >= 100*time.Millisecond && g.Lease <= time.Hour, "Lease", g.Lease, "from 100ms to 1h")
-	check.Field(g.MaxRun >= 0, "MaxRun", g.MaxRun, "positive")
-	check.Field(g.Grace >= 0, "Grace", g.Grace, "at least 0")
+	check.Field(g.MaxRun == 0 || g.MaxRun >= time.Millisecond, "MaxRun", g.MaxRun, "at least 1ms")
+	check.Field(g.Grace == 0 || g.Grace >= time.Millisecond, "Grace", g.Grace, "0 or at least 1ms")
 	check.Field(g.Window > 0 && g.Window <= 1_000_000, "Window", g.Window, "from 1 to 1,000,000")
 	_, startErr := positionOf(g.Start)
 	return errors.Join(CheckName("group", g.Name), startErr, check.Err())

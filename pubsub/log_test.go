@@ -33,11 +33,20 @@ func TestInvalidLogConfigNamesTheField(t *testing.T) {
 	for field, config := range map[string]LogConfig{
 		"MaxBytes": {MaxBytes: 100}, "MaxAge": {MaxAge: 7}, "SegmentSize": {SegmentSize: 2 << 30},
 		"MaxTopics": {MaxTopics: -1}, "MaxGroups": {MaxGroups: -1}, "MaxDeadLetters": {MaxDeadLetters: -1},
-		"DuplicateWindow": {DuplicateWindow: -1}, "MaxIDs": {MaxIDs: -1},
+		"DuplicateWindow": {DuplicateWindow: 600}, "MaxIDs": {MaxIDs: -1},
 	} {
 		_, err := OpenLog(t.TempDir(), config)
 		require.ErrorIs(t, err, ErrInvalid)
 		require.ErrorContains(t, err, "LogConfig."+field)
+	}
+}
+
+// A number without a unit in a configuration file means nanoseconds.
+func TestDurationsOfAGroupNeedAUnit(t *testing.T) {
+	_, err := Group{Name: "g", Lease: 30, MaxRun: 600, Grace: 25}.WithDefaults()
+	require.ErrorIs(t, err, ErrInvalid)
+	for _, text := range []string{"Lease is 30ns", "MaxRun is 600ns", "Grace is 25ns"} {
+		require.ErrorContains(t, err, text)
 	}
 }
 

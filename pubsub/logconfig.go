@@ -45,7 +45,8 @@ type LogConfig struct {
 	Logger *slog.Logger
 
 	// DuplicateWindow is how long a topic remembers the [ID] of a message. After a restart, it
-	// remembers only those of messages that retention has kept. The default is 10 min.
+	// remembers only those of messages that retention has kept. At least 100 ms. The default is
+	// 10 min.
 	DuplicateWindow time.Duration
 
 	// MaxIDs limits the ids that a topic remembers, which take about 100 bytes of memory each.
@@ -72,7 +73,7 @@ func (c LogConfig) withDefaults() (LogConfig, error) {
 	check.Field(c.MaxTopics > 0, "MaxTopics", c.MaxTopics, "at least 1")
 	check.Field(c.MaxGroups > 0, "MaxGroups", c.MaxGroups, "at least 1")
 	check.Field(c.MaxDeadLetters > 0 && c.MaxDeadLetters <= 10_000_000, "MaxDeadLetters", c.MaxDeadLetters, "from 1 to 10,000,000")
-	check.Field(c.DuplicateWindow > 0, "DuplicateWindow", c.DuplicateWindow, "positive")
+	check.Field(c.DuplicateWindow >= 100*time.Millisecond, "DuplicateWindow", c.DuplicateWindow, "at least 100ms")
 	check.Field(c.MaxIDs > 0, "MaxIDs", c.MaxIDs, "at least 1")
 	return c, check.Err()
 }

@@ -132,7 +132,7 @@ func waitUntilSettled(t *testing.T, broker pubsub.Broker) pubsub.Status {
 
 func TestInvalidConfig(t *testing.T) {
 	_, err := jetstream.Connect(nil, jetstream.Config{
-		Prefix: "a b", Partitions: 257, Replicas: 6, MaxBytes: -1, MaxAge: 1, Timeout: -1, PollInterval: 1,
+		Prefix: "a b", Partitions: 257, Replicas: 6, MaxBytes: -1, MaxAge: 1, Timeout: 10, PollInterval: 1,
 		DuplicateWindow: 1, GroupMaxBytes: 1, Domain: "a.b", APIPrefix: "a.>",
 	})
 	for field := range strings.FieldsSeq("Prefix Partitions Replicas MaxBytes MaxAge Timeout PollInterval DuplicateWindow GroupMaxBytes Domain APIPrefix") {
