@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	services "github.com/parley-go/parley/internal/service"
 	"github.com/parley-go/parley/pubsub/internal/group"
 	"github.com/parley-go/parley/transport"
 )
@@ -17,14 +18,16 @@ const service = "pubsub"
 // Serve lets other nodes use a log through [Connect], until stop is called. stop waits for the
 // requests that are being handled, and closes neither the log nor the transport.
 //
-// A transport serves one log, as the service "pubsub". Every node that can call this service
-// can use all topics and groups. Use [transport.Intercept] to reject nodes.
+// A transport serves one log, as the service "pubsub". A second Serve on it returns ErrInvalid,
+// unless the first is stopped or its log is closed. Every node that can call this service can use
+// all topics and groups. Use [transport.Intercept] to reject nodes.
 func Serve(t transport.Transport, log *Log) (stop func(), err error) {
 	if t == nil || log == nil {
 		return nil, fmt.Errorf("%w: Serve needs a transport and a log", ErrInvalid)
 	}
-	if log.openCtx.Err() != nil {
-		return nil, ErrClosed
+	releaseName, err := log.reserveService(t)
+	if err != nil {
+		return nil, err
 	}
 	serving, cancel := context.WithCancel(context.Background())
 	unregister := t.Serve(service, func(ctx context.Context, from string, data []byte) ([]byte, error) {
@@ -49,6 +52,27 @@ func Serve(t transport.Transport, log *Log) (stop func(), err error) {
 	return func() {
 		cancel()
 		unregister()
+		releaseName()
+	}, nil
+}
+
+// reserveService keeps other logs off a transport, until release is called or the log is closed.
+func (l *Log) reserveService(t transport.Transport) (release func(), err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.openCtx.Err() != nil {
+		return nil, ErrClosed
+	}
+	reservation, err := services.Reserve(t, service)
+	if err != nil {
+		return nil, fmt.Errorf("%w: a transport serves one log: %w", ErrInvalid, err)
+	}
+	l.reservations[&reservation] = struct{}{}
+	return func() {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.reservations, &reservation)
+		reservation()
 	}, nil
 }
 

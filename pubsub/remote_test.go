@@ -297,6 +297,44 @@ func TestContextOfAHandlerEndsBeforeItsLease(t *testing.T) {
 	}
 }
 
+func TestSecondServeLeavesTheFirstInPlace(t *testing.T) {
+	withCluster(t, sim.Config{}, func(t *testing.T, c *cluster) {
+		other := newFixture(t, 1, LogConfig{})
+		defer other.Close()
+		node := c.world.Join("busy")
+		stopFirst, err := Serve(node, c.Log)
+		require.NoError(t, err)
+		client, err := Connect(c.world.Join("a"), "busy")
+		require.NoError(t, err)
+		requireAppendReaches := func(f *fixture) {
+			_, err := client.Append(t.Context(), "t", "", nil)
+			require.NoError(t, err)
+			require.Len(t, f.messages(Oldest), 1)
+		}
+
+		_, err = Serve(node, other.Log)
+		require.ErrorIs(t, err, ErrInvalid)
+		require.ErrorContains(t, err, `"pubsub" is in use on node "busy"`)
+		requireAppendReaches(c.fixture)
+
+		stopFirst()
+		stopSecond, err := Serve(node, other.Log)
+		require.NoError(t, err)
+		defer stopSecond()
+		stopFirst()
+		requireAppendReaches(other)
+
+		require.NoError(t, other.Close())
+		third := newFixture(t, 1, LogConfig{})
+		defer third.Close()
+		stopThird, err := Serve(node, third.Log)
+		require.NoError(t, err, "a closed log needs no stop")
+		defer stopThird()
+		stopSecond()
+		requireAppendReaches(third)
+	})
+}
+
 func TestClientWorksWithAServerOfVersion1(t *testing.T) {
 	withCluster(t, sim.Config{}, func(t *testing.T, c *cluster) {
 		node := c.world.Join("old")
