@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"os"
-	"path/filepath"
 	"slices"
 	"sync"
 	"testing"
@@ -116,38 +115,6 @@ func TestServerRestarts(t *testing.T) {
 	kill := func() { s.kill(); s.start() }
 	reconnect := func() { require.NoError(t, conn.ForceReconnect()) }
 	checkUnderFaults(t, broker, other, restart, reconnect, kill, restart, kill)
-}
-
-// After a power failure, the stream of a topic can be older than that of its group.
-func TestGroupNoticesReusedOffsets(t *testing.T) {
-	for _, appended := range []int{1, 3, 5} {
-		t.Run(fmt.Sprint(appended), func(t *testing.T) {
-			t.Parallel()
-			s := startServer(t, &testServer{})
-			broker, _ := connect(t, jetstream.Config{}, s)
-			files, backup := filepath.Join(s.dir, "jetstream", "$G", "streams", "parley=orders"), t.TempDir()
-			appendWhenAvailable(t, broker, "kept")
-			s.stop(os.Interrupt)
-			require.NoError(t, os.CopyFS(backup, os.DirFS(files)))
-			s.start()
-			for range 3 {
-				appendWhenAvailable(t, broker, "lost")
-			}
-			stop := startConsumer(t, broker, pubsub.Group{}, succeed)
-			waitUntilSettled(t, broker)
-			stop()
-			s.kill()
-			require.NoError(t, errors.Join(os.RemoveAll(files), os.CopyFS(files, os.DirFS(backup))))
-			s.start()
-			for range appended {
-				appendWhenAvailable(t, broker, "new")
-			}
-			messages := consumeAll(t, broker, pubsub.Group{})
-			for i := range appended {
-				require.EqualValues(t, 2+i, receive(t, messages).Offset)
-			}
-		})
-	}
 }
 
 func TestHandlerLosesItsLeaseWithoutAServer(t *testing.T) {

@@ -105,7 +105,7 @@ func (p *progress) visitLetters(ctx context.Context, q *request, r *response) er
 	all := p.state.Letters()
 	from, _ := slices.BinarySearch(all, q.from)
 	end, _ := slices.BinarySearch(all, max(q.end, q.from))
-	start, size := time.Now(), 0
+	start, size, firstNeeded := time.Now(), 0, p.state.FirstNeededOffset()
 	for i, number := range slices.Clone(all[from:min(end, from+batchMessages+1)]) {
 		if i == batchMessages || size > batchBytes || i > 0 && time.Since(start) > 5*maxStepTime {
 			r.next = number
@@ -122,7 +122,11 @@ func (p *progress) visitLetters(ctx context.Context, q *request, r *response) er
 		case err != nil:
 			return err
 		case q.op == opRedeliver:
-			p.state.Redeliver(letterMessage(e.DeadLetter, number))
+			m := letterMessage(e.DeadLetter, number)
+			if err := p.checkOffsetIsFree(ctx, m, firstNeeded); err != nil {
+				return err
+			}
+			p.state.Redeliver(m)
 			r.count++
 		default:
 			r.entries, size = append(r.entries, e), size+e.size()

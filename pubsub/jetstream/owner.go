@@ -157,6 +157,8 @@ func (o *owner) finish(err error) {
 func (o *owner) run(ctx context.Context, j *journal) (err error) {
 	var poller, collector sync.WaitGroup
 	if o.progress, err = loadProgress(ctx, j, o.logger); err == nil {
+		// This message was stored before the owner subscribed, so only a later one can be announced.
+		o.announced.CompareAndSwap(0, o.progress.reached.offset)
 		err = o.progress.commit(ctx)
 	}
 	if err == nil {

@@ -28,6 +28,7 @@ type progress struct {
 	window    int   // of the latest consumer
 	maxBytes  int64 // of the group's stream; no limit unless positive
 	reached   mark
+	contested uint64           // the latest offset that a redelivered message and one of the topic have both had
 	leaseEnds map[uint64]int64 // by consumer
 	renewed   []leaseEnd       // since the last commit
 
@@ -103,41 +104,6 @@ func (p *progress) restore(ctx context.Context) error {
 	return nil
 }
 
-// rewindIfTruncated moves the group back if the topic has lost its end, for example in a power
-// failure. New messages get the lost offsets, and must not count as settled.
-func (p *progress) rewindIfTruncated(ctx context.Context) error {
-	if p.end < p.state.Next() { // a new leader of the stream may be catching up
-		p.broker.sleep(ctx, 50*minPause, nil)
-		if err := p.refreshBounds(ctx); err != nil {
-			return err
-		}
-	}
-	truncated := p.end < p.state.Next()
-	if !truncated && p.reached.offset != 0 {
-		r, err := p.messages.get(ctx, p.reached.offset, p.end)
-		if err != nil {
-			return ignore(pubsub.ErrDeleted, err)
-		}
-		truncated = r.time.UnixNano() != p.reached.time
-	}
-	if !truncated {
-		return nil
-	}
-	offset, err := p.broker.searchTime(ctx, p.messages.name, max(p.first, 1), p.end, time.Unix(0, p.reached.time+1))
-	if err != nil {
-		return err
-	}
-	offset = min(offset, p.state.FirstNeededOffset())
-	p.logger().Warn("jetstream: the topic has lost its newest messages, moving the group back", "from", p.state.Next(), "to", offset)
-	p.moveTo(offset)
-	return nil
-}
-
-func (p *progress) moveTo(offset uint64) {
-	p.state.MoveTo(min(max(offset, p.first, 1), p.end))
-	p.reached.offset = 0
-}
-
 // noteRenewal makes the next commit write. Only that proves that this owner may still renew leases.
 func (p *progress) noteRenewal(r *group.Request) {
 	end := leaseEnd{r.Consumer, p.now() + 2*r.Lease} // the second lease is for clocks that differ
@@ -191,7 +157,8 @@ func (p *progress) logDropped(count uint64) {
 // them must fit into half of the group's stream.
 func (p *progress) hasRoom() bool {
 	const bytesPerMessage, maxUnstored = 256, 32
-	return p.state.HasRoom(p.window) && p.unstored < maxUnstored && (p.maxBytes <= 0 || int64(p.state.Len()) < p.maxBytes/bytesPerMessage)
+	return p.state.HasRoom(p.window) && !p.waitsForOffset() && p.unstored < maxUnstored &&
+		(p.maxBytes <= 0 || int64(p.state.Len()) < p.maxBytes/bytesPerMessage)
 }
 
 // extendWindow takes the next message of the topic.
@@ -201,10 +168,15 @@ func (p *progress) extendWindow(ctx context.Context) error {
 		p.logDropped(gap.next - gap.sequence)
 		p.state.SkipTo(gap.next, true)
 		return nil
-	} else if err == nil {
+	} else if err != nil {
+		return err
+	}
+	if m, ok := p.state.Find(r.sequence); ok && m.Time != 0 && m.Time != r.time.UnixNano() {
+		p.contested = r.sequence
+	} else {
 		p.add(r)
 	}
-	return err
+	return nil
 }
 
 func (p *progress) add(r record) {
@@ -264,7 +236,7 @@ func (p *progress) handle(ctx context.Context, q *request) (r response) {
 		r.status, r.err = p.status(ctx)
 	case opMove:
 		if r.err = p.refreshBounds(ctx); r.err == nil {
-			p.moveTo(q.from)
+			r.err = p.moveTo(ctx, q.from)
 		}
 	default:
 		r.err = p.visitLetters(ctx, q, &r)

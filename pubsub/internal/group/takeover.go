@@ -7,6 +7,14 @@ import (
 	"slices"
 )
 
+// Find returns the message of the window that has an offset.
+func (s *State) Find(offset uint64) (m Message, ok bool) {
+	if it := s.items[offset]; it != nil {
+		return it.Message, true
+	}
+	return m, false
+}
+
 // HasLeases reports whether a consumer has any message.
 func (s *State) HasLeases(consumer uint64) bool {
 	c := s.consumers[consumer]
