@@ -38,9 +38,10 @@ func search(t *testing.T, sample int, sizes []int, schedule func(choices []int) 
 	return ""
 }
 
-// twins splits the network in two for each view. Each node wants another request decided.
-func twins(members, liars int, partitions []int) *world {
-	w := runningWorld(members, []int{0, 1, 2}[:liars]...)
+// twins splits the network in two for each view. Each node wants another request decided. The
+// liars are the primaries of the views from first on.
+func twins(members, liars, first int, partitions []int) *world {
+	w := runningWorld(members, []int{first, (first + 1) % members, (first + 2) % members}[:liars]...)
 	w.passes = func(from, to *node, m *Message) bool {
 		if m.Kind > ViewChange || m.Number != 3 || m.View >= uint64(len(partitions)) {
 			return false
@@ -59,11 +60,13 @@ func TestTwinsUnderEveryPartition(t *testing.T) {
 		t.Run(fmt.Sprint(members), func(t *testing.T) {
 			run := func(liars, sample int) string {
 				partitions := 1 << (members + liars - 1)
-				views := []int{partitions, partitions, partitions}
-				if members > 5 {
-					views = views[:2]
+				sizes := []int{1, partitions, partitions, partitions}
+				if members == 4 {
+					sizes[0] = members
+				} else if members > 5 {
+					sizes = sizes[:3]
 				}
-				return search(t, sample, views, func(c []int) *world { return twins(members, liars, c) })
+				return search(t, sample, sizes, func(c []int) *world { return twins(members, liars, c[0], c[1:]) })
 			}
 			require.Empty(t, run(Faulty(members), 100))
 
