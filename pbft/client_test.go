@@ -3,12 +3,15 @@ package pbft
 import (
 	"bytes"
 	"fmt"
+	"math"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/parley-go/parley/pbft/internal/core"
 )
 
 func TestWaitingCommandsShareABatch(t *testing.T) {
@@ -161,5 +164,63 @@ func TestClientContinuesAfterItsSessionWasEvicted(t *testing.T) {
 		c.pass(renewAfter)
 		c.propose(1, "z")
 		c.expect("xyz")
+	})
+}
+
+// Each new session evicts one that was used in a later batch than the one before.
+func TestNewClientsDoNotExpireEachOther(t *testing.T) {
+	const clients = 8
+	simulate(t, setup{}, func(c *cluster) {
+		for i := range uint64(maxSessions + 1) {
+			old := &request{session: i}
+			old.sign(c.ann.signer)
+			if inject(c.nodes["a"], old); i <= clients {
+				c.pass(100 * time.Millisecond)
+			}
+		}
+		c.pass(time.Second)
+		var callers errgroup.Group
+		before, ctx := c.nodes["a"].Status().Decided, c.within(time.Minute)
+		for range clients {
+			client, err := Connect(c.ann.transport, c.group, keyOf("ann"))
+			c.NoError(err)
+			defer client.Close()
+			callers.Go(func() error {
+				_, err := client.Propose(ctx, []byte("x"))
+				return err
+			})
+		}
+		c.NoError(callers.Wait())
+		c.Less(c.nodes["a"].Status().Decided-before, uint64(clients))
+	})
+}
+
+// A number that is too high would let the client's requests be replayed, and one that is too low
+// would let them expire again.
+func TestLiarCannotChooseTheBatchAfterWhichASessionBegins(t *testing.T) {
+	expiredAt := func(number uint64) *provedReply {
+		return &provedReply{reply: reply{expired: true, number: number}, statement: core.Statement{Number: number}, votes: make([]core.Vote, 1)}
+	}
+	for lie, want := range map[uint64]uint64{0: 70, math.MaxUint64: 71} {
+		replies := []*provedReply{expiredAt(lie), expiredAt(70), nil, nil}
+		r, err := tally(replies, *replies[1])
+		require.NoError(t, err)
+		require.Nil(t, r)
+		replies[2] = expiredAt(71)
+		r, err = tally(replies, *replies[2])
+		require.NoError(t, err)
+		require.Equal(t, reply{expired: true, number: want}, r.reply)
+	}
+}
+
+func TestCommandIsRepeatedOnlyWhileACallerWaits(t *testing.T) {
+	simulate(t, setup{}, func(c *cluster) {
+		c.propose(1, "x")
+		c.Partition(c.names, []string{"ann"})
+		_, err := c.ann.Propose(c.within(time.Second), []byte("given up"))
+		c.ErrorIs(err, ErrUncertain)
+		c.Heal()
+		c.propose(1, "y")
+		c.expect("xy")
 	})
 }

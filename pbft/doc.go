@@ -41,13 +41,15 @@
 // A node with an empty disk needs answers from a quorum of the other members. So a new group of
 // four starts when all four run. Such a node counts among the f until [Node.Ready] returns. If
 // more than f disks are lost at once, the group may stop for good. Never start a node from a
-// backup, because it could vote twice. Give it an empty disk.
+// backup or from a part of a damaged log, because it could vote twice. Give it an empty disk.
+// raft.Recover is not for this package.
 //
 // A primary chooses the order of commands, and it stays if it is just fast enough. So a faulty one
 // can slow the group down to one request for each [Config.Timeout].
 //
-// Use transport/tcp with TLS. Without it, an outsider can read commands and stop progress. The
-// transport must carry messages of transport.DefaultMaxMessage bytes.
+// Use transport/tcp with TLS. Without it, an outsider can read commands and stop progress. So can
+// the owner of a certificate authority that the members trust, but it cannot forge a vote or a
+// receipt. The transport must carry messages of transport.DefaultMaxMessage bytes.
 //
 // # Sources
 //

@@ -12,11 +12,10 @@ import (
 	"github.com/parley-go/parley/transport"
 )
 
-// The messages of one peer that wait for the loop cost at most maxInboxBytes. Each costs at least
-// minMessageCost, which limits their number.
+// The limits for the messages of one peer that wait for the loop.
 const (
-	maxInboxBytes  = 16 << 20
-	minMessageCost = maxInboxBytes / 64
+	maxInboxMessages = 64
+	maxInboxBytes    = 16 << 20
 )
 
 // maxPeerCalls limits the responses that a node builds for one peer at a time.
@@ -26,15 +25,32 @@ const maxPeerCalls = 4
 type peer struct {
 	name   string
 	member int
-	queued atomic.Int64  // cost of its messages in the inbox
+	inbox  chan inboxMessage
+	queued atomic.Int64  // bytes in the inbox
 	calls  atomic.Int32  // its fetches that this node handles at present
 	fetch  chan struct{} // tells its goroutine to ask for decisions
 }
 
+func newPeer(name string, member int) *peer {
+	return &peer{name: name, member: member, inbox: make(chan inboxMessage, maxInboxMessages), fetch: make(chan struct{}, 1)}
+}
+
 type inboxMessage struct {
 	*core.Message
-	from *peer
-	cost int64
+	size int64
+}
+
+// enqueue reports whether the inbox had room for the message.
+func (p *peer) enqueue(m inboxMessage) bool {
+	if p.queued.Add(m.size) <= maxInboxBytes {
+		select {
+		case p.inbox <- m:
+			return true
+		default:
+		}
+	}
+	p.queued.Add(-m.size)
+	return false
 }
 
 func signal(c chan<- struct{}) {
@@ -54,17 +70,15 @@ func (n *Node) peerNamed(name string) *peer {
 }
 
 func (n *Node) receiveMessage(from string, body []byte) {
-	m := inboxMessage{new(core.Message), n.peerNamed(from), int64(max(len(body), minMessageCost))}
-	if m.from == nil || decode(bytes.Clone(body), m.Code) != nil || m.From != m.from.member {
+	p, m := n.peerNamed(from), new(core.Message)
+	switch {
+	case p == nil || decode(bytes.Clone(body), m.Code) != nil || m.From != p.member:
 		n.count(&n.stats.Rejected, 1)
-		return
-	}
-	if m.from.queued.Add(m.cost) > maxInboxBytes {
-		m.from.queued.Add(-m.cost)
+	case p.enqueue(inboxMessage{m, int64(len(body))}):
+		signal(n.arrived)
+	default:
 		n.count(&n.stats.Dropped, 1)
-		return
 	}
-	n.inbox <- m // it has room for the limits of all peers
 }
 
 func (n *Node) receiveForwarded(from string, body []byte) {
@@ -104,8 +118,12 @@ func (n *Node) serveClient(ctx context.Context, _ string, body []byte) ([]byte, 
 	if w.answer == nil {
 		return nil, errors.New("pbft: the session has a later request")
 	}
-	signature := n.lastSigned.sign(n.signer, resultsStatement(w.answer.reply.number, w.answer.root))
-	return encode((&signedReply{w.answer.reply, signature}).code), nil
+	// Any number of calls may wait for one request, and a reply can have 3 MiB, so they share it.
+	w.encodeOnce.Do(func() {
+		signature := n.lastSigned.sign(n.signer, resultsStatement(w.answer.reply.number, w.answer.root))
+		w.encoded = encode((&signedReply{w.answer.reply, signature}).code)
+	})
+	return w.encoded, nil
 }
 
 func (n *Node) servePeer(_ context.Context, from string, body []byte) ([]byte, error) {

@@ -178,8 +178,16 @@ func TestFloodFillsOnlyTheQueuesOfItsSender(t *testing.T) {
 	n.receiveMessage("b", vote(2))
 	n.receiveMessage("eve", vote(2))
 	n.receiveMessage("c", vote(2))
-	require.Len(t, n.inbox, 64+1)
-	require.Equal(t, Stats{Rejected: 2, Dropped: 1000 - 64}, n.Stats())
+	require.Equal(t, Stats{Rejected: 2, Dropped: 1000 - maxInboxMessages}, n.Stats())
+	require.ElementsMatch(t, []int{1, 2}, []int{n.nextMessage().From, n.nextMessage().From}, "c waits for one message of b at most")
+
+	large := &core.Message{Batch: &core.Batch{Data: make([]byte, core.MaxBatch)}}
+	large.From = 3
+	body := encode(large.Code)
+	for range 9 {
+		n.receiveMessage("d", body)
+	}
+	require.Len(t, n.peerNamed("d").inbox, maxInboxBytes/core.MaxBatch-1)
 
 	for i := range uint64(maxSessions + 1) {
 		_, err = n.pool.add(requestOf("bob", i, 1, "x"), nil)

@@ -26,11 +26,11 @@ func (n *Node) run() error {
 			jobDone = n.job.done
 		}
 		select {
-		case m := <-n.inbox:
-			m.from.queued.Add(-m.cost)
-			n.heard = max(n.heard, m.Number)
-			n.core.Step(m.Message)
 		case <-n.arrived:
+			if m := n.nextMessage(); m != nil {
+				n.heard = max(n.heard, m.Number)
+				n.core.Step(m)
+			}
 		case h := <-n.fetched:
 			err = n.receiveHistory(h)
 		case <-jobDone:
@@ -44,6 +44,23 @@ func (n *Node) run() error {
 			return err
 		}
 	}
+}
+
+// nextMessage returns nil if no message waits. It takes the peers in turn, so that a vote never
+// waits behind a liar's whole inbox of messages that are slow to check.
+func (n *Node) nextMessage() *core.Message {
+	for range n.peers {
+		n.turn = (n.turn + 1) % len(n.peers)
+		p := n.peers[n.turn]
+		select {
+		case m := <-p.inbox:
+			p.queued.Add(-m.size)
+			signal(n.arrived) // more may wait
+			return m.Message
+		default:
+		}
+	}
+	return nil
 }
 
 func (n *Node) advance() error {

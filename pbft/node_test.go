@@ -2,6 +2,7 @@ package pbft
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -56,6 +57,32 @@ func TestInvalidConfigNamesTheCause(t *testing.T) {
 		require.ErrorIs(t, err, ErrInvalid, want)
 		require.ErrorContains(t, err, want)
 	}
+}
+
+func TestSecondNodeOnOneTransportIsRefused(t *testing.T) {
+	config := loneConfig(t)
+	first, err := Start(config)
+	require.NoError(t, err)
+	second := config
+	second.Storage = raft.NewMemoryStorage()
+	_, err = Start(second)
+	require.ErrorIs(t, err, ErrInvalid)
+	require.ErrorContains(t, err, "pbft/test")
+	identity, err := second.Storage.Identify(raft.Identity{})
+	require.NoError(t, err)
+	require.Zero(t, identity, "the storage is untouched")
+
+	second.Group.Name = "other"
+	other, err := Start(second)
+	require.NoError(t, err)
+	require.NoError(t, errors.Join(first.Close(), other.Close()))
+
+	second.Group.Name = "test"
+	_, err = Start(second)
+	require.ErrorContains(t, err, "Config.Storage")
+	first, err = Start(config)
+	require.NoError(t, err, "Close and a failed Start free the name")
+	require.NoError(t, first.Close())
 }
 
 func TestCrashedPrimaryCostsOneTimeout(t *testing.T) {
@@ -146,6 +173,9 @@ func TestVoteThatIsNotSavedIsNotSent(t *testing.T) {
 		_, err := c.nodes["b"].Propose(c.within(time.Second), nil)
 		c.ErrorIs(err, ErrFailed)
 		c.ErrorIs(c.nodes["b"].Close(), errDisk)
+		status, err := json.Marshal(c.nodes["b"].Status())
+		c.NoError(err)
+		c.Contains(string(status), `"Problem":"pbft: node failed: saving the log: disk full"`)
 	})
 }
 

@@ -20,6 +20,9 @@ type waitingRequest struct {
 	excessOf *peer // the peer that has forwarded it beyond the limits
 	done     chan struct{}
 	answer   *session // set before done is closed; nil if the request is superseded
+
+	encodeOnce sync.Once
+	encoded    []byte // the signed reply
 }
 
 // A pool has the waiting requests of a node, and the sessions that say which requests are new.
@@ -90,6 +93,10 @@ func (p *pool) tryAnswer(w *waitingRequest) bool {
 	state, s := p.sessions.lookup(w.request)
 	if state == fresh || state == applied && s.reply.number > p.finished {
 		return false
+	}
+	if state == expired {
+		s = &session{reply: reply{expired: true, number: p.finished}}
+		s.root = requestTree(w.request, &s.reply).root()
 	}
 	w.answer = s
 	close(w.done)

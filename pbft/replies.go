@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,10 +37,10 @@ type response struct {
 }
 
 // collectReplies sends a request to all members, until f+1 of them have signed the same reply.
-func (c *Client) collectReplies(q *request) (*provedReply, error) {
+func (c *Client) collectReplies(ctx context.Context, q *request) (*provedReply, error) {
 	var calling sync.WaitGroup
 	defer calling.Wait()
-	ctx, cancel := context.WithCancel(c.ctx)
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	body, responses := encode(q.code), make(chan response)
 	for member := range c.signer.names {
@@ -60,7 +61,7 @@ func (c *Client) collectReplies(q *request) (*provedReply, error) {
 		}
 		switch c.setFailure(r.member, r.err); {
 		case r.err == nil:
-			if proved, err := c.tally(replies, *replies[r.member]); proved != nil || err != nil {
+			if proved, err := tally(replies, *replies[r.member]); proved != nil || err != nil {
 				return proved, err
 			}
 		case errors.Is(r.err, errUnauthorized), errors.Is(r.err, transport.ErrTooLarge), errors.Is(r.err, transport.ErrClosed):
@@ -117,21 +118,33 @@ func (c *Client) checkReply(q *request, from response) (*provedReply, error) {
 	return &provedReply{r.reply, t, statement, []core.Vote{vote}}, nil
 }
 
-// tally returns the newest reply with f+1 votes, or nothing if the client has to wait.
-func (c *Client) tally(replies []*provedReply, newest provedReply) (*provedReply, error) {
+// tally returns the newest reply if it has f+1 votes, or nothing if the client has to wait.
+//
+// The members of a busy group name different batches when they refuse an expired request. Of 2f+1
+// such numbers, tally returns one that lies between those of two honest members.
+func tally(replies []*provedReply, newest provedReply) (*provedReply, error) {
 	newest.votes = nil
 	withResults := 0
+	var expiredAt []uint64
 	for _, r := range replies {
-		if r != nil && r.statement == newest.statement {
+		if r == nil {
+			continue
+		}
+		if r.statement == newest.statement {
 			newest.votes = append(newest.votes, r.votes...)
 		}
-		if r != nil && !r.expired {
+		if r.expired {
+			expiredAt = append(expiredAt, r.number)
+		} else {
 			withResults++
 		}
 	}
 	switch f := core.Faulty(len(replies)); {
 	case len(newest.votes) > f:
 		return &newest, nil
+	case len(expiredAt) > 2*f:
+		slices.Sort(expiredAt)
+		return &provedReply{reply: reply{expired: true, number: expiredAt[f]}}, nil
 	case withResults > 2*f: // f+1 of them are honest
 		return nil, errResultsDiffer
 	}

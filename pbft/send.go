@@ -31,13 +31,14 @@ func (n *Node) forward(r *request) {
 
 // send keeps an error only for Status, because every message is repeated.
 func (n *Node) send(d delivery, service string, body []byte) {
-	if len(body) >= largeMessage {
-		n.attempts[d]++
-		if attempt := n.attempts[d]; attempt != 1 && attempt != 4 && attempt%32 != 16 {
-			return
+	attempt := n.attempts[d] + 1
+	if attempt == 1 || attempt == 4 || attempt%32 == 16 {
+		if err := n.config.Transport.Send(n.signer.names[d.to], service, body); err != nil {
+			n.sendError = err
+			return // no copy is queued, so the attempt does not count
 		}
 	}
-	if err := n.config.Transport.Send(n.signer.names[d.to], service, body); err != nil {
-		n.sendError = err
+	if len(body) >= largeMessage {
+		n.attempts[d] = attempt
 	}
 }

@@ -43,7 +43,7 @@ func (t sessionTable) search(key publicKey) (int, bool) {
 	return slices.BinarySearchFunc(t, key, func(k keySessions, key publicKey) int { return bytes.Compare(k.key[:], key[:]) })
 }
 
-// lookup also returns what to answer, if the request is applied or expired.
+// lookup also returns the session, if the request is applied.
 func (t sessionTable) lookup(r *request) (requestState, *session) {
 	i, found := t.search(r.key)
 	if !found {
@@ -63,9 +63,7 @@ func (t sessionTable) lookup(r *request) (requestState, *session) {
 	if r.after >= t[i].evicted {
 		return fresh, nil
 	}
-	s := &session{reply: reply{expired: true, number: t[i].evicted}}
-	s.root = requestTree(r, &s.reply).root()
-	return expired, s
+	return expired, nil
 }
 
 // begin makes a fresh request the last one of its session. The caller completes the reply.

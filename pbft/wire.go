@@ -134,10 +134,10 @@ type result struct {
 	data    []byte
 }
 
-// A reply is the answer to a request. It is the same on all honest members.
+// A reply is the answer to a request. Unless it has expired, it is the same on all honest members.
 type reply struct {
 	expired bool
-	number  uint64 // of the batch; if expired, the lowest request.after that opens a session
+	number  uint64 // of the batch; if expired, the member's last one, for the next request.after
 	first   uint64 // index of the first operation
 	results []result
 	path    []core.Digest // from the root of the request to the root of the batch
