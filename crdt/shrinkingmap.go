@@ -60,8 +60,15 @@ func (m *shrinkingMap[K, V]) delete(key K) {
 
 // all yields the entries in no particular order.
 func (m *shrinkingMap[K, V]) all() iter.Seq2[K, V] {
-	if m.hasSingle {
-		return func(yield func(K, V) bool) { yield(m.singleKey, m.singleValue) }
+	return func(yield func(K, V) bool) { // one function, so that loops are inlined and allocate nothing
+		if m.hasSingle {
+			yield(m.singleKey, m.singleValue)
+			return
+		}
+		for key, value := range m.entries { // any order: callers sort what they send or store
+			if !yield(key, value) {
+				return
+			}
+		}
 	}
-	return maps.All(m.entries) // any order: callers sort what they send or store
 }

@@ -108,6 +108,11 @@ func Decode[T any](data []byte) (v T, err error) {
 		*p = append([]byte{}, data...)
 		return v, nil
 	}
+	return decodeOther[T](data)
+}
+
+// decodeOther is a function of its own, because v moves to the heap here.
+func decodeOther[T any](data []byte) (v T, err error) {
 	r := reflect.ValueOf(&v).Elem()
 	if r.Kind() == reflect.Pointer {
 		r.Set(reflect.New(r.Type().Elem()))
