@@ -3,6 +3,7 @@ package cache_test
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -20,17 +21,26 @@ import (
 )
 
 // A simulation has four nodes with uneven links, loss, slow loads and restarts. a and b invalidate, and
-// know all nodes. c and d get random member lists.
+// know all nodes. c and d get random member lists. With staleOnError, a third of the loads fail.
 type simulation struct {
 	*sim.World
 	interceptors transport.Interceptors
+	staleOnError time.Duration
 	names        []string
 	nodes        [4]atomic.Pointer[cache.Cache]
 	keys         [2]struct{ version, invalidated atomic.Uint64 }
 	oldReads     atomic.Int64
 }
 
-const simulatedTTL = 5 * time.Second
+const errSourceDown = transport.Code("the source is down")
+
+// ttl is short with staleOnError, so that values expire between invalidations.
+func (s *simulation) ttl() time.Duration {
+	if s.staleOnError > 0 {
+		return 500 * time.Millisecond
+	}
+	return 5 * time.Second
+}
 
 func pause(random *rand.Rand, most time.Duration) {
 	time.Sleep(time.Duration(random.Int64N(int64(most))))
@@ -41,12 +51,15 @@ func (s *simulation) load(_ context.Context, key string) ([]byte, error) {
 	value = binary.BigEndian.AppendUint64(value, uint64(s.Elapsed()))
 	random := s.Rand("load", string(value))
 	pause(random, 10*time.Millisecond<<random.IntN(7))
+	if s.staleOnError > 0 && random.IntN(3) == 0 {
+		return nil, errSourceDown
+	}
 	return value, nil
 }
 
 func (s *simulation) start(t *sim.Transport) {
 	c, err := cache.Start(cache.Config{
-		Load: s.load, TTL: simulatedTTL, LoadTimeout: time.Second,
+		Load: s.load, TTL: s.ttl(), StaleOnError: s.staleOnError, LoadTimeout: time.Second,
 		Transport: transport.Intercept(t, s.interceptors), Members: s.names,
 	})
 	assert.NoError(s.T(), err)
@@ -55,24 +68,35 @@ func (s *simulation) start(t *sim.Transport) {
 	}
 }
 
-func (s *simulation) read(node, key int) {
+func (s *simulation) read(node, key int, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(s.T().Context(), timeout)
+	defer cancel()
 	least, began := s.keys[key].invalidated.Load(), s.Elapsed()
-	item, err := s.nodes[node].Load().Get(s.T().Context(), string(rune(key)))
+	item, err := s.nodes[node].Load().Get(ctx, string(rune(key)))
 	if err != nil {
-		assert.ErrorIs(s.T(), err, cache.ErrClosed)
+		isExpected := errors.Is(err, cache.ErrClosed) || errors.Is(err, errSourceDown) ||
+			timeout < time.Minute && errors.Is(err, context.DeadlineExceeded)
+		assert.True(s.T(), isExpected, "node %d: %v", node, err)
 		return
 	}
 	if binary.BigEndian.Uint64(item.Value) < least {
 		s.Logf("node %d returns an old value of key %d", node, key)
 		s.oldReads.Add(1)
 	}
-	assert.Less(s.T(), began-time.Duration(binary.BigEndian.Uint64(item.Value[8:])), simulatedTTL)
+	// A caller may share a load that has outlasted the TTL, or a response that is on its way.
+	if s.staleOnError == 0 {
+		assert.Less(s.T(), began-time.Duration(binary.BigEndian.Uint64(item.Value[8:])), s.ttl())
+	}
 }
 
-func (s *simulation) write(node, key int) error {
+func (s *simulation) write(node, key int, all bool) (err error) {
 	version := s.keys[key].version.Add(1)
-	err := s.nodes[node].Load().Invalidate(s.T().Context(), string(rune(key)))
-	if err == nil {
+	if all {
+		err = s.nodes[node].Load().InvalidateAll(s.T().Context())
+	} else {
+		err = s.nodes[node].Load().Invalidate(s.T().Context(), string(rune(key)))
+	}
+	if err == nil && version > s.keys[key].invalidated.Load() {
 		s.keys[key].invalidated.Store(version)
 	}
 	return err
@@ -97,6 +121,9 @@ func (s *simulation) disturb(random *rand.Rand) {
 // simulate returns how many reads got a value from before a successful Invalidate.
 func simulate(t *testing.T, seed uint64, interceptors transport.Interceptors) int64 {
 	s := &simulation{interceptors: interceptors, names: []string{"a", "b", "c", "d"}}
+	if seed%3 == 0 {
+		s.staleOnError = time.Minute
+	}
 	sim.Run(t, sim.Config{Seed: seed, Uneven: &sim.Uneven{}, Faults: sim.Faults{Drop: 0.01 * float64(seed%2)}}, func(w *sim.World) {
 		s.World = w
 		for _, name := range s.names {
@@ -113,18 +140,20 @@ func simulate(t *testing.T, seed uint64, interceptors transport.Interceptors) in
 			})
 		}
 		for i := range 8 {
-			repeat(fmt.Sprint("reader", i), 150*time.Millisecond, func(r *rand.Rand) { s.read(i%4, r.IntN(2)) })
+			repeat(fmt.Sprint("reader", i), 150*time.Millisecond, func(r *rand.Rand) {
+				s.read(i%4, r.IntN(2), []time.Duration{time.Minute, 200 * time.Millisecond}[i/4])
+			})
 		}
 		for i := range 3 {
-			repeat(fmt.Sprint("writer", i), 3*time.Second, func(r *rand.Rand) { _ = s.write(i%2, r.IntN(2)) })
+			repeat(fmt.Sprint("writer", i), 3*time.Second, func(r *rand.Rand) { _ = s.write(i%2, r.IntN(2), r.IntN(8) == 0) })
 		}
 		repeat("faults", 5*time.Second, s.disturb)
 		actors.Wait()
-		for s.write(0, 0) != nil { // the World's time limit fails the test if it never succeeds again
+		for s.write(0, 0, false) != nil { // the World's time limit fails the test if it never succeeds again
 			time.Sleep(time.Second)
 		}
 		for i := range s.nodes {
-			s.read(i, 0)
+			s.read(i, 0, time.Minute)
 			s.nodes[i].Load().Close()
 		}
 	})
