@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/parley-go/parley/internal/service"
 	"github.com/parley-go/parley/ring"
 )
 
@@ -53,10 +54,19 @@ func Start(config Config) (*Cache, error) {
 	if c.hot, err = ring.NewHotKeys(ring.HotKeysConfig{Threshold: 0.002, Window: 8000}); err != nil { // hot from 16 fetches
 		return nil, err
 	}
+	release, err := service.Reserve(config.Transport, config.Service)
+	if err != nil {
+		return nil, fmt.Errorf("%w: Config.Service: %w", ErrInvalid, err)
+	}
 	if err := c.SetMembers(config.Members); err != nil {
+		release()
 		return nil, err
 	}
-	c.stopServing = config.Transport.Serve(config.Service, c.serve)
+	stop := config.Transport.Serve(config.Service, c.serve)
+	c.stopServing = func() {
+		stop()
+		release()
+	}
 	return c, nil
 }
 

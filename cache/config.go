@@ -41,7 +41,8 @@ type Config struct {
 
 	// Transport connects the nodes. Without it the cache is local.
 	Transport transport.Transport
-	// Service tells the caches on one Transport apart. Default "cache".
+	// Service tells the caches on one Transport apart. Start fails if the name is in use.
+	// Default "cache".
 	Service string
 	// Members are the names of all nodes, usually including this one. They are required with a
 	// Transport. See [Cache.SetMembers].

@@ -71,3 +71,20 @@ func TestInvalidMembersChangeNothing(t *testing.T) {
 		require.EqualValues(t, 1, c.a.Stats().Loads)
 	})
 }
+
+func TestSecondCacheOfAServiceIsRefused(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		config := cache.Config{Load: c.load, Transport: c.Join("d"), Members: []string{" d"}}
+		_, err := cache.Start(config)
+		require.ErrorContains(t, err, "white space")
+		config.Members = []string{"d"}
+		for range 2 { // a failed start and Close free the name
+			first, err := cache.Start(config)
+			require.NoError(t, err)
+			_, err = cache.Start(config)
+			require.ErrorIs(t, err, cache.ErrInvalid)
+			require.ErrorContains(t, err, "Config.Service")
+			require.NoError(t, first.Close())
+		}
+	})
+}
