@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/internal/validate"
@@ -11,10 +12,8 @@ import (
 	"github.com/parley-go/parley/transport"
 )
 
-// MaxName is the longest name of a value, in bytes. The shortest has 1 byte.
-const MaxName = 255
-
 const (
+	maxName  = 255 // of a value, in bytes
 	maxPeers = 256
 	// idBits is the size of the random ID of a writer. It is part of most deltas.
 	idBits = 46
@@ -37,7 +36,7 @@ type Config struct {
 	// Transport connects the nodes. Close it after the Store.
 	Transport transport.Transport
 	// Service is the name of the Store, such as "carts": 1 to 100 bytes. It is the same on all
-	// nodes, and differs from all other services of the Transport.
+	// nodes. Start fails if another service of the Transport has this name.
 	Service string
 	// Cluster names the cluster, in at most 100 bytes. Nodes and storages of another cluster are
 	// refused. Set it if addresses can pass from one cluster to another.
@@ -97,13 +96,16 @@ func checkPeers(names []string) error {
 		if err := transport.CheckName("node", name); err != nil {
 			return fmt.Errorf("%w: peers: %w", ErrInvalid, err)
 		}
+		if name != strings.TrimSpace(name) {
+			return fmt.Errorf("%w: peers: %q begins or ends with white space", ErrInvalid, name)
+		}
 	}
 	return nil
 }
 
 func checkName(name string) error {
-	if name == "" || len(name) > MaxName {
-		return fmt.Errorf("%w: name has %d bytes: must have 1 to %d", ErrInvalid, len(name), MaxName)
+	if name == "" || len(name) > maxName {
+		return fmt.Errorf("%w: name has %d bytes: must have 1 to %d", ErrInvalid, len(name), maxName)
 	}
 	return nil
 }

@@ -72,7 +72,7 @@ func (s *Store[S]) load() error {
 func (s *Store[S]) restore(r record) {
 	var err error
 	if r.kind == recordRefused {
-		if err = s.checkDecodable(r.data); err == nil {
+		if err = checkDecodable(s.newValue(""), r.data); err == nil {
 			r.kind = recordDelta
 		}
 	}

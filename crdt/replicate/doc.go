@@ -26,7 +26,7 @@
 // # What to know
 //
 //   - There is no order between names, and there are no transactions.
-//   - Delete wins against all updates by nodes that have not heard of it. So call Ready before the
+//   - Delete wins against the updates of nodes that have not heard of it. So call Ready before the
 //     first update.
 //   - Deleted names count toward Config.MaxValues for ever. Put short-lived keys into a crdt.ORMap.
 //   - Without a Storage, a node has a new replica name after each start, which adds about 20 bytes
@@ -34,6 +34,5 @@
 //     before all peers have answered.
 //   - Set Config.Restored if the Storage comes from a backup.
 //   - Do not call Prune or Compact on a value, because peers bring back what they remove.
-//     crdt.BoundedCounter is not supported, because its rights need fixed replica names.
 //   - Nodes trust each other. The transport must allow messages of 128 KiB.
 package replicate

@@ -1,6 +1,9 @@
 package replicate
 
-import "fmt"
+import (
+	"encoding"
+	"fmt"
+)
 
 // problems lists the values that a node cannot decode.
 type problems struct {
@@ -45,11 +48,12 @@ func (p *problems) hasRefused(from string) bool {
 	return false
 }
 
-func (s *Store[S]) checkDecodable(data []byte) error {
+// checkDecodable decodes data into scratch. A deletion has no data.
+func checkDecodable(scratch encoding.BinaryUnmarshaler, data []byte) error {
 	if data == nil {
 		return nil
 	}
-	return s.newValue("").UnmarshalBinary(data)
+	return scratch.UnmarshalBinary(data)
 }
 
 // checkReadable returns an error if r would add to an unreadable value. The caller holds mu.

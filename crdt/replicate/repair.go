@@ -27,9 +27,9 @@ func (s *Store[S]) receive(from string, body []byte) {
 
 // acceptDeltas applies the deltas of a peer and counts the new ones. A gap starts a repair.
 func (s *Store[S]) acceptDeltas(from string, records batch, count *uint64) {
-	errs := make([]error, len(records))
+	errs, scratch := make([]error, len(records)), s.newValue("")
 	for i, r := range records {
-		errs[i] = s.checkDecodable(r.data)
+		errs[i] = checkDecodable(scratch, r.data)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -301,6 +301,22 @@ func TestNodeOfAnotherClusterIsRefused(t *testing.T) {
 	})
 }
 
+func TestLateDeletionSparesTheNextValue(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.start("a", "b")
+		c.add("a", "cart", "milk")
+		c.sleep(time.Second)
+		c.Partition([]string{"a"}, []string{"b"})
+		c.NoError(c.nodes["a"].Delete(c.ctx, "cart"))
+		c.add("a", "cart", "tea")
+		c.NoError(c.nodes["b"].Delete(c.ctx, "cart"))
+		c.Heal()
+		c.sleep(5 * time.Second)
+		c.Equal([]string{"tea"}, c.elements("b", "cart"))
+		c.requireEqualBytes("a", "b")
+	})
+}
+
 func TestWaitCountsOnlyPeersThatHaveTheUpdates(t *testing.T) {
 	runSets(t, func(c sets) {
 		c.start("a", "b", "c")

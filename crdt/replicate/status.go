@@ -3,11 +3,12 @@ package replicate
 import (
 	"context"
 	"errors"
-	"maps"
 	"time"
+
+	"github.com/parley-go/parley/internal/jsonerror"
 )
 
-// Status says whether a node works, and why not.
+// Status says whether a node works, and why not. In JSON, its errors are their texts.
 type Status struct {
 	Replica string       // the name under which this node changes values
 	Ready   bool         // see [Store.Ready]
@@ -53,14 +54,16 @@ func (s *Store[S]) Status() Status {
 	status := Status{
 		Replica: s.replica, Ready: s.isReady(),
 		Undecodable: map[string]error{},
-		Err:         errors.Join(context.Cause(s.ctx), s.outbox.snapshotErr),
+		Err:         jsonerror.Wrap(errors.Join(context.Cause(s.ctx), s.outbox.snapshotErr)),
 	}
 	for name, r := range s.problems.refused {
-		status.Undecodable[name] = r.err
+		status.Undecodable[name] = jsonerror.Wrap(r.err)
 	}
-	maps.Copy(status.Undecodable, s.problems.unreadable)
+	for name, err := range s.problems.unreadable {
+		status.Undecodable[name] = jsonerror.Wrap(err)
+	}
 	for _, p := range s.peers {
-		status.Peers = append(status.Peers, PeerStatus{p.name, p.caughtUp, p.err})
+		status.Peers = append(status.Peers, PeerStatus{p.name, p.caughtUp, jsonerror.Wrap(p.err)})
 	}
 	return status
 }

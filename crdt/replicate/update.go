@@ -7,8 +7,8 @@ import (
 	"github.com/parley-go/parley/crdt"
 )
 
-// Update changes a value, which is empty if the name is new or was deleted. All changes that change
-// makes are saved and sent together, as one delta of [crdt.Record].
+// Update changes a value, which is empty if the name is new or was deleted. A name has 1 to 255
+// bytes. All changes that change makes are saved and sent together, as one delta of [crdt.Record].
 //
 // The functions of Update and View run one at a time for each name. They must not keep the value,
 // and must not call Update or View with the same name.
@@ -66,7 +66,7 @@ func (s *Store[S]) encodeChange(v value, state S, change func(S)) ([]byte, error
 	if err := s.checkSize(v, state, len(data)); err != nil {
 		return nil, err
 	}
-	return data, s.checkDecodable(data)
+	return data, checkDecodable(delta, data)
 }
 
 // checkSize refuses an update that grows a value beyond the limit.
@@ -131,6 +131,9 @@ func (s *Store[S]) View(ctx context.Context, name string, read func(value S)) er
 // Delete deletes a value on all nodes and frees its memory. It also discards the updates that other
 // nodes make before they hear of it. The name can be used again. Like Update, Delete waits only for
 // the Storage.
+//
+// If another node has deleted the name and used it again, and this node has not heard of that
+// deletion, the new value stays.
 func (s *Store[S]) Delete(ctx context.Context, name string) error {
 	if err := checkName(name); err != nil {
 		return err

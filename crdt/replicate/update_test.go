@@ -2,6 +2,7 @@ package replicate_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
+	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )
 
@@ -52,7 +54,7 @@ func TestFailedUpdateChangesNothing(t *testing.T) {
 		c.ErrorContains(a.Update(c.ctx, "third", adding("x")), "MaxValues is 2")
 		c.ErrorIs(a.Delete(c.ctx, "third"), replicate.ErrTooLarge)
 		c.ErrorIs(a.Update(c.within(0), "cart", adding("x")), context.DeadlineExceeded)
-		for _, name := range []string{"", strings.Repeat("x", replicate.MaxName+1)} {
+		for _, name := range []string{"", strings.Repeat("x", 256)} {
 			c.ErrorIs(a.Update(c.ctx, name, adding("x")), replicate.ErrInvalid)
 			c.ErrorIs(a.Delete(c.ctx, name), replicate.ErrInvalid)
 		}
@@ -134,6 +136,55 @@ func TestStartNamesEveryInvalidField(t *testing.T) {
 	for _, field := range []string{"Transport", "Service", "Cluster", "peers", "MaxValues", "MaxValueBytes", "HistoryBytes"} {
 		require.ErrorContains(t, err, field)
 	}
+}
+
+func TestMistakesAreRefused(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.start("a")
+		c.ErrorContains(c.nodes["a"].SetPeers([]string{"a", " b"}), `" b" begins or ends with white space`)
+		c.Len(c.nodes["a"].Status().Peers, 2)
+		_, err := replicate.Start(crdt.NewBoundedCounter, replicate.Config{Transport: c.Join("b"), Service: "seats"})
+		c.ErrorIs(err, replicate.ErrInvalid)
+	})
+}
+
+func TestSecondStoreOfAServiceIsRefused(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.disks["a"] = raft.NewMemoryStorage()
+		c.start("a")
+		config := replicate.Config{Transport: c.Join("b"), Service: "test", Storage: c.disks["a"]}
+		_, err := replicate.Start(c.newValue, config)
+		c.ErrorContains(err, "Config.Storage belongs to")
+		config.Storage = nil
+		for range 2 { // a failed start and Close free the name
+			first := must(replicate.Start(c.newValue, config))
+			_, err := replicate.Start(crdt.NewGCounter, config)
+			c.ErrorIs(err, replicate.ErrInvalid)
+			c.ErrorContains(err, "Config.Service")
+			c.NoError(first.Close())
+		}
+	})
+}
+
+func TestStatusShowsItsErrorsInJSON(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.start("a")
+		config := c.config
+		config.Transport = c.Join("b")
+		counters := must(replicate.Start(crdt.NewGCounter, config))
+		c.add("a", "cart", "milk")
+		c.sleep(20 * time.Second)
+		c.NoError(counters.Close())
+		var shown struct {
+			Err         string
+			Undecodable map[string]string
+			Peers       []struct{ Err string }
+		}
+		c.NoError(json.Unmarshal(must(json.Marshal(counters.Status())), &shown))
+		c.Equal("replicate: closed", shown.Err)
+		c.Contains(shown.Undecodable["cart"], `from "a"`)
+		c.Contains(shown.Peers[1].Err, `calling "c"`)
+	})
 }
 
 func TestEveryChangeOfALargeValueIsKept(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/internal/codec"
@@ -17,6 +18,7 @@ const (
 	maxReply   = 1<<30 - 1<<20 // a copied value must fit into a batch of the storage
 	maxList    = 1024          // records, cursors, ranges or hashes in a batch or request
 	maxWriters = 1 << 24
+	maxShared  = 127 // bytes that a record takes from the one before; limits the memory for a short message
 )
 
 // A position is the number of a delta of a writer. As a cursor, it stands for all deltas up to it.
@@ -62,6 +64,7 @@ type batch []record
 
 func (b *batch) code(c *codec.Codec) {
 	var previous position
+	var previousData []byte
 	for i := range codec.Len(c, (*[]record)(b), maxList) {
 		r := &(*b)[i]
 		codec.Bounded(c, &r.kind, recordWriter)
@@ -76,11 +79,27 @@ func (b *batch) code(c *codec.Codec) {
 			previous = r.position
 		}
 		if r.kind <= recordValue {
-			codec.String(c, &r.name, MaxName)
+			codec.String(c, &r.name, maxName)
 			codec.Int(c, &r.generation)
-			codec.CopiedBytes(c, &r.data, maxReply)
+			if codeAfter(c, &r.data, previousData); r.data != nil {
+				previousData = r.data
+			}
 			c.Require(r.name != "")
 		}
+	}
+}
+
+// codeAfter leaves out the bytes with which previous begins as well. In the deltas of one writer
+// these include the replica name, which is more than half of a small delta. Decoded data is a copy.
+func codeAfter(c *codec.Codec, data *[]byte, previous []byte) {
+	shared, limit := 0, min(len(previous), maxShared)
+	for shared < min(len(*data), limit) && (*data)[shared] == previous[shared] {
+		shared++
+	}
+	rest := (*data)[shared:]
+	codec.Bounded(c, &shared, limit)
+	if codec.Bytes(c, &rest); c.Decoding {
+		*data = slices.Concat(previous[:shared], rest)
 	}
 }
 
@@ -107,7 +126,7 @@ type push struct {
 }
 
 func (p *push) code(c *codec.Codec) {
-	codec.String(c, &p.cluster, MaxName)
+	codec.String(c, &p.cluster, maxName)
 	p.records.code(c)
 }
 
@@ -115,8 +134,8 @@ func (p *push) code(c *codec.Codec) {
 type nameRange struct{ after, through string }
 
 func (r *nameRange) code(c *codec.Codec) {
-	codec.String(c, &r.after, MaxName)
-	codec.String(c, &r.through, MaxName)
+	codec.String(c, &r.after, maxName)
+	codec.String(c, &r.through, maxName)
 }
 
 type requestKind uint8
@@ -142,7 +161,7 @@ type request struct {
 }
 
 func (r *request) code(c *codec.Codec) {
-	codec.String(c, &r.cluster, MaxName)
+	codec.String(c, &r.cluster, maxName)
 	switch codec.Int(c, &r.kind); r.kind {
 	case askCursors:
 		codec.Fixed(c, &r.hash)

@@ -93,6 +93,22 @@ func TestFormatsMatchTheGoldenFile(t *testing.T) {
 	require.Equal(t, string(want), got.String())
 }
 
+func TestBatchRepeatsNoReplicaName(t *testing.T) {
+	for _, length := range []int{20, 200} {
+		set := crdt.NewORSet[int](crdt.Incarnation(strings.Repeat("n", length), 1))
+		var records, decoded batch
+		for i := range 100 {
+			data, err := set.Add(i).MarshalBinary()
+			require.NoError(t, err)
+			records = append(records, record{recordDelta, position{1, uint64(i + 1)}, "x", 0, data})
+		}
+		data := encode(&records)
+		require.Less(t, len(data), 100*(25+max(0, length-maxShared+10)))
+		require.NoError(t, decode(data, &decoded))
+		require.Equal(t, records, decoded)
+	}
+}
+
 func FuzzMessages(f *testing.F) {
 	for _, sample := range samples() {
 		f.Add(encode(sample))
