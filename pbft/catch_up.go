@@ -2,6 +2,7 @@ package pbft
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -81,15 +82,17 @@ func (n *Node) receiveHistory(h *fetchedHistory) error {
 	return nil
 }
 
-// startTransfer fetches the newest checkpoint that was offered, if the node needs it.
+// startTransfer fetches the newest checkpoint that was offered, if the node needs it. It gives
+// up a running transfer only for a newer checkpoint, and only if liars may be its last sources.
 func (n *Node) startTransfer() error {
-	if n.offered.number <= n.core.Last().Number || n.isTransferring() {
+	if n.offered.number <= n.core.Last().Number {
+		return nil
+	}
+	if n.isTransferring() && (n.offered.number <= n.job.manifest.number || !n.job.fewSources.Load()) {
 		return nil
 	}
 	if n.job != nil {
-		if err := n.finishJob(); err != nil {
-			return err
-		}
+		return n.finishJob() // it may change what the node needs, so the next tick looks again
 	}
 	// The first record only provides an index above those of all earlier snapshots.
 	job := &snapshotJob{manifest: n.offered, index: n.log.repeatFirstVote(), transfer: true}
@@ -99,24 +102,39 @@ func (n *Node) startTransfer() error {
 	}
 	n.offered = manifest{}
 	n.startJob(job, func(ctx context.Context, write func([]byte) error) error {
-		return n.fetchPieces(ctx, &job.manifest, write)
+		return n.fetchPieces(ctx, job, write)
 	})
 	return nil
 }
 
 func (n *Node) isTransferring() bool { return n.job != nil && n.job.transfer }
 
-// fetchPieces checks each piece before it writes it. It stays with a peer until a piece is late.
-// It leaves out peers that lack the checkpoint or have sent a bad piece.
-func (n *Node) fetchPieces(ctx context.Context, m *manifest, write func([]byte) error) error {
-	peers, failures, timeout := slices.Clone(n.peers), 0, n.config.Timeout
+// A source is a peer that may have the checkpoint.
+type source struct {
+	*peer
+	spent time.Duration // waiting for it; a failure counts as the whole time-out
+}
+
+// fetchPieces checks each piece before it writes it. It leaves out peers that lack the checkpoint
+// or have sent a bad piece.
+//
+// All other peers get the same share of the time. So a slow liar sends few pieces, and the honest
+// peers keep the snapshot open, and the decisions after it, while the group moves on.
+func (n *Node) fetchPieces(ctx context.Context, job *snapshotJob, write func([]byte) error) error {
+	var sources []*source
+	for _, p := range n.peers {
+		sources = append(sources, &source{peer: p})
+	}
+	m, failures, timeout := &job.manifest, 0, n.config.Timeout
 	for i := 0; i < len(m.pieces); {
-		p := peers[0]
-		piece, err := n.call(ctx, p, fetch{fetchPiece, m.number, i}, timeout)
+		slices.SortStableFunc(sources, func(a, b *source) int { return cmp.Compare(a.spent, b.spent) })
+		s, start := sources[0], time.Now()
+		piece, err := n.call(ctx, s.peer, fetch{fetchPiece, m.number, i}, timeout)
 		switch {
 		case ctx.Err() != nil:
 			return ctx.Err()
 		case err == nil && sha256.Sum256(piece) == m.pieces[i]:
+			s.spent += time.Since(start)
 			if err := write(piece); err != nil {
 				return err
 			}
@@ -124,22 +142,22 @@ func (n *Node) fetchPieces(ctx context.Context, m *manifest, write func([]byte) 
 			continue
 		case err == nil:
 			n.count(&n.stats.Rejected, 1)
-			peers, err = peers[1:], errors.New("wrong hash")
+			sources, err = sources[1:], errors.New("wrong hash")
 		case errors.Is(err, errNoCheckpoint):
-			peers = peers[1:]
+			sources = sources[1:]
 		default:
-			peers = append(peers[1:], p)
-			if failures++; failures%len(peers) == 0 {
+			s.spent += timeout
+			if failures++; failures%len(sources) == 0 {
 				timeout = min(2*timeout, n.config.Timeout<<maxFetchDoublings)
 			}
 		}
-		// If only f peers are left, all of them may be faulty, and the others have moved on.
-		attempts := len(peers) * (maxFetchDoublings + 1)
-		if len(peers) < n.signer.witnesses() {
-			attempts = 2 * len(peers)
+		attempts := len(sources) * (maxFetchDoublings + 1)
+		if len(sources) < n.signer.witnesses() {
+			job.fewSources.Store(true)
+			attempts = 2 * len(sources)
 		}
 		if failures >= attempts {
-			return fmt.Errorf("no member has sent piece %d; %s: %w", i, p.name, err)
+			return fmt.Errorf("no member has sent piece %d; %s: %w", i, s.name, err)
 		}
 	}
 	return nil

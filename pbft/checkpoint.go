@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/parley-go/parley/pbft/internal/core"
@@ -19,10 +20,12 @@ type snapshotJob struct {
 	manifest manifest
 	index    uint64 // in the log
 	transfer bool
-	cancel   context.CancelFunc
-	written  chan struct{} // closed when the node's own state is written
-	done     chan struct{}
-	err      error
+	// fewSources means that at most f peers are left to transfer from.
+	fewSources atomic.Bool
+	cancel     context.CancelFunc
+	written    chan struct{} // closed when the node's own state is written
+	done       chan struct{}
+	err        error
 }
 
 // startJob runs fill, which writes the body and completes the manifest, and then commits. If the
@@ -72,6 +75,7 @@ func (n *Node) finishJob() error {
 			return err
 		}
 		n.core.SkipTo(last)
+		n.offered = manifest{} // the peers have kept the next decisions, which cost less
 		n.count(&n.stats.Transfers, 1)
 	} else {
 		n.archive.setCheckpoint(job.manifest, n.served.oldest(), 4*int64(n.config.CheckpointBytes))

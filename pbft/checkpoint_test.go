@@ -67,14 +67,22 @@ func isFetch(service string, request []byte, kind fetchKind) (f fetch, ok bool) 
 }
 
 func TestOneBadPieceCostsOnePiece(t *testing.T) {
-	for _, spoil := range []func([]byte){func(piece []byte) { piece[0]++ }, func([]byte) { time.Sleep(10 * time.Second) }} {
-		var pieces atomic.Int32
+	for _, liar := range []struct {
+		spoil func(piece []byte)
+		lost  int32
+	}{
+		{func(piece []byte) { piece[0]++ }, 1},
+		{func([]byte) { time.Sleep(10 * time.Second) }, 1},
+		{func([]byte) { time.Sleep(900 * time.Millisecond) }, 0}, // just in time
+	} {
+		var pieces, spoiled atomic.Int32
 		s := setup{checkpoints: 1, taps: map[string]tap{}}
 		for _, name := range []string{"a", "b", "c"} {
 			s.taps[name] = tap{answer: func(service string, request, response []byte) []byte {
-				if f, ok := isFetch(service, request, fetchPiece); ok {
-					if pieces.Add(1); name == "a" && f.piece > 0 {
-						spoil(response)
+				if _, ok := isFetch(service, request, fetchPiece); ok {
+					if pieces.Add(1); name == "a" {
+						spoiled.Add(1)
+						liar.spoil(response)
 					}
 				}
 				return response
@@ -87,9 +95,44 @@ func TestOneBadPieceCostsOnePiece(t *testing.T) {
 			time.Sleep(time.Second)
 			c.Heal()
 			c.expect(state)
-			c.EqualValues(3+1, pieces.Load())
+			c.Equal(3+liar.lost, pieces.Load())
+			c.EqualValues(1, spoiled.Load())
 		})
 	}
+}
+
+func TestLiarCannotHoldANodeWithAnOldCheckpoint(t *testing.T) {
+	var disk brokenDisk
+	var old atomic.Int32
+	s := setup{checkpoints: 1, configure: func(name string, config *Config) {
+		if name == "a" {
+			disk.Storage, config.Storage = config.Storage, &disk
+		}
+	}}
+	s.taps = map[string]tap{"a": {answer: func(service string, request, response []byte) []byte {
+		if _, ok := isFetch(service, request, fetchPiece); ok {
+			old.Add(1)
+			time.Sleep(900 * time.Millisecond)
+		}
+		return response
+	}}}
+	simulate(t, s, func(c *cluster) {
+		state := strings.Repeat("x", 4*pieceSize)
+		c.Partition([]string{"d"}, []string{"a", "b", "c", "ann"})
+		c.propose(1, state)
+		c.pass(time.Second)
+		disk.snapshots.Store(true) // a keeps offering this checkpoint
+		c.propose(1, "y")
+		c.Heal()
+		c.Cut("b", "d")
+		c.Cut("c", "d")
+		for old.Load() == 0 {
+			c.pass(100 * time.Millisecond)
+		}
+		c.Heal()
+		c.expect(state + "y")
+		c.Less(old.Load(), int32(5), "d has not waited for all pieces of a")
+	})
 }
 
 func TestSlowTransferEndsWhileTheGroupWorks(t *testing.T) {
