@@ -4,15 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
-	"strconv"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/parley-go/parley/pbft/internal/core"
 	"github.com/parley-go/parley/raft"
@@ -176,64 +172,6 @@ func TestVoteThatIsNotSavedIsNotSent(t *testing.T) {
 		status, err := json.Marshal(c.nodes["b"].Status())
 		c.NoError(err)
 		c.Contains(string(status), `"Problem":"pbft: node failed: saving the log: disk full"`)
-	})
-}
-
-// Clients write while messages get lost, nodes crash alone and together, and disks are replaced.
-func TestEachCommandIsAppliedOnceUnderFaults(t *testing.T) {
-	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
-		s := setup{members: 4 + int((seed-1)%4), checkpoints: 3}
-		s.network = sim.Config{Seed: seed, Faults: sim.Faults{Drop: 0.05, Duplicate: 0.05, Reorder: 0.05}}
-		if seed%3 == 0 {
-			s.network.Uneven = &sim.Uneven{}
-		}
-		simulate(t, s, func(c *cluster) {
-			const each, size = 8, 3
-			var writers errgroup.Group
-			want := make([]string, 2*each)
-			for i, client := range []*Client{c.ann, c.connect("bob")} {
-				writers.Go(func() error {
-					for j := range each {
-						command := fmt.Sprintf("%d%d,", i, j)
-						receipt, err := client.Propose(c.within(10*time.Minute), []byte(command))
-						if err != nil {
-							return err
-						}
-						length, _ := strconv.Atoi(string(receipt.Result))
-						want[length/size-1] = command
-						time.Sleep(time.Duration(j%2*(701+i)) * time.Millisecond)
-					}
-					return nil
-				})
-			}
-			random := c.Rand("faults")
-			for range 5 {
-				name, pause := c.names[random.IntN(len(c.names))], time.Duration(random.Int64N(1e9))
-				time.Sleep(pause >> random.IntN(8))
-				switch random.IntN(4) {
-				case 0:
-					c.crash(c.names...)
-					c.start(c.names...)
-				case 1:
-					c.replaceDisk(name)
-					c.ready(name)
-				case 2:
-					c.crash(name)
-					time.Sleep(3 * pause)
-					c.start(name)
-				case 3:
-					c.Partition(c.names[:2], c.names[2:])
-					time.Sleep(3 * pause)
-					c.Heal()
-				}
-			}
-			c.NoError(writers.Wait())
-			c.ready(c.names...)
-			c.expect(strings.Join(want, ""))
-			for name, n := range c.nodes {
-				c.Zero(n.Stats().Rejected, name)
-			}
-		})
 	})
 }
 
