@@ -31,7 +31,8 @@
 //   - [Window] allows at most a number of events in any hour or day, and no burst on top.
 //   - [Leaky] is a queue that spaces events evenly.
 //
-// [Unlimited] switches a limit off.
+// [Unlimited] switches a limit off. Flags, JSON and YAML can give a limit as text, such as
+// "100/s" (see [Limit.Set]).
 //
 // These limits apply to one process. To share a limit between servers, use package
 // ratelimit/shared or ratelimit/redis. To limit how many calls run at the same time, use
