@@ -54,7 +54,8 @@ type Config struct {
 	Burst int
 	// Name distinguishes several Limiters on the same Transport, and is the Policy in
 	// Decisions: up to 64 bytes. Limiters without a Name are told apart by their Limit and
-	// Burst, provided that all of them run on every node. Default "default".
+	// Burst, provided that all of them run on every node. Start returns an error if it cannot
+	// tell a Limiter from one that is running. Default "default".
 	Name string
 	// Lease is how long a node may use tokens that it has requested in advance: 10 ms to 10
 	// min. A longer lease needs fewer requests. But if a node crashes, its tokens are lost

@@ -16,6 +16,7 @@ import (
 // Two Limiters without a Name would have the same service, and each would take tokens
 // from the other's buckets. So they prefer a second service, whose name contains the
 // limit. An owner lacks it while a deployment changes the limit, or if it runs release 2.
+// Only byLimit is reserved on the Transport. The latest of these Limiters serves byName.
 type services struct {
 	byName  string
 	byLimit string // equal to byName if the Limiter has a Name

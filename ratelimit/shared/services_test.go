@@ -87,3 +87,24 @@ func TestDeprecatedForgiveAndAlone(t *testing.T) {
 		require.Equal(t, uint64(5), l.Stats().Alone)
 	})
 }
+
+func TestSecondLimiterCannotTakeOverTheFirst(t *testing.T) {
+	for _, name := range []string{"", "logins"} {
+		synctest.Test(t, func(t *testing.T) {
+			owner, client := joinOwnerAndClient(t)
+			first := startHourly(t, 5, Config{Transport: owner, Name: name})
+			second := first.config
+			if name != "" {
+				second.Burst = 50
+			}
+			_, err := Start(second)
+			require.ErrorIs(t, err, ErrInvalid)
+			require.ErrorContains(t, err, "Config.Name")
+			time.Sleep(2 * time.Second)
+			require.Equal(t, 5, allowedOfHundred(t, startHourly(t, 5, Config{Transport: client, Name: name})))
+
+			require.NoError(t, first.Close())
+			startHourly(t, 5, Config{Transport: owner, Name: name})
+		})
+	}
+}
