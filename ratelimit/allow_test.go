@@ -2,6 +2,8 @@ package ratelimit_test
 
 import (
 	"math/rand/v2"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -33,11 +35,53 @@ func TestAllowEqualsAllowN(t *testing.T) {
 					require.NoError(t, want.SetLimit(limits[n], 3))
 				case n < 20:
 					time.Sleep(pauses[n%len(pauses)])
+				case n < 30: // not after each Allow, because Decide takes the lock
+					require.Equal(t, want.Decide(time.Now(), 0), got.Decide(time.Now(), 0), "step %d", step)
+				case n < 35:
+					want.Reserve().Cancel()
+					got.Reserve().Cancel()
 				default:
 					require.Equal(t, want.AllowN(time.Now(), 1), got.Allow(), "step %d", step)
-					require.Equal(t, want.Decide(time.Now(), 0), got.Decide(time.Now(), 0), "step %d", step)
 				}
 			}
 		})
 	}
+}
+
+// The clock stands still, so the callers must get exactly the burst.
+func TestAllowAndMethodsWithTheLockShareTheBurst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const burst = 100_000
+		limit := ratelimit.Per(1000, time.Second)
+		l, err := ratelimit.New(limit, burst)
+		require.NoError(t, err)
+		var allowed atomic.Int64
+		var callers sync.WaitGroup
+		for _, take := range []func() bool{
+			l.Allow, l.Allow,
+			func() bool { return l.AllowN(time.Now(), 1) },
+			func() bool { return l.SetLimit(limit, burst) == nil && l.Allow() },
+		} {
+			callers.Go(func() {
+				for take() {
+					allowed.Add(1)
+				}
+			})
+		}
+		callers.Wait()
+		require.EqualValues(t, burst, allowed.Load())
+	})
+}
+
+func TestTimeBeforeTheLastAllowCountsAsTheLatest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, err := ratelimit.New(ratelimit.Per(1, time.Second), 3)
+		require.NoError(t, err)
+		early := time.Now()
+		require.True(t, l.Allow())
+		time.Sleep(time.Minute)
+		require.True(t, l.Allow())
+		time.Sleep(time.Minute)
+		require.Equal(t, 2, l.Decide(early, 0).Remaining)
+	})
 }
