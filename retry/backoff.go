@@ -5,6 +5,8 @@ import (
 	"math"
 	"math/bits"
 	"time"
+
+	"github.com/parley-go/parley/internal/configtext"
 )
 
 // A Backoff computes how long to wait before a retry. [Exponential] fits most cases.
@@ -56,6 +58,18 @@ func (j Jitter) String() string {
 	}
 	return fmt.Sprintf("Jitter(%d)", uint8(j))
 }
+
+// UnmarshalText reads a result of String in any letter case, or the number of a kind. The error
+// matches ErrInvalid.
+func (j *Jitter) UnmarshalText(text []byte) error {
+	if err := configtext.Enum(j, NoJitter, string(text)); err != nil {
+		return fmt.Errorf("%w: Jitter is %q: %w", ErrInvalid, text, err)
+	}
+	return nil
+}
+
+// UnmarshalJSON reads a string or a number as UnmarshalText does.
+func (j *Jitter) UnmarshalJSON(data []byte) error { return configtext.FromJSON(data, j.UnmarshalText) }
 
 // Exponential is a Backoff that waits longer before each retry. The step before the
 // first retry is Initial. Each further step is Factor times as long, up to Max.

@@ -35,7 +35,7 @@ type DeduplicateConfig struct {
 	// has no effect if Store is not set. Default 10 s.
 	Lease time.Duration
 	// TTL is how long a response is kept. It must be longer than any client keeps
-	// retrying. Default 24 h.
+	// retrying, and at least 1 ms. Default 24 h.
 	TTL time.Duration
 	// MaxEntries is how many keys are kept, from 1 to 100,000,000. When there are more,
 	// the oldest responses are evicted. It has no effect if Store is set. Default 10,000.
@@ -94,7 +94,7 @@ type DeduplicateConfig struct {
 func (c DeduplicateConfig) withDefaults() (DeduplicateConfig, error) {
 	check := validate.New(ErrInvalid, "DeduplicateConfig")
 	c.TTL = cmp.Or(c.TTL, 24*time.Hour)
-	check.Field(c.TTL > 0, "TTL", c.TTL, "above 0")
+	check.Field(c.TTL >= time.Millisecond, "TTL", c.TTL, "at least 1ms")
 	c.Lease = cmp.Or(c.Lease, 10*time.Second)
 	check.Field(c.Lease >= 10*time.Millisecond && c.Lease <= time.Hour, "Lease", c.Lease, "from 10ms to 1h")
 	c.MaxEntries = cmp.Or(c.MaxEntries, 10_000)

@@ -27,6 +27,8 @@
 // Mark errors with [Permanent] if another attempt cannot help, and with [After] if the
 // service asks for a certain wait.
 //
+// Flags, JSON and YAML can give the back-off as text: see [BackoffText].
+//
 // # What to know
 //
 // By default, Do retries after almost every error that is not marked; see [Retryable].

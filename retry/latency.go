@@ -55,6 +55,8 @@ func NewLatency(config LatencyConfig) (*Latency, error) {
 	c.Window = cmp.Or(c.Window, 1000)
 	check.Field(c.Window >= minCalls && c.Window <= 1e6, "Window", c.Window, "from 20 to 1000000")
 	check.Field(c.Min >= 0, "Min", c.Min, "at least 0")
+	checkUnit(check, "Min", c.Min)
+	checkUnit(check, "Max", c.Max)
 	c.Max = cmp.Or(c.Max, maxDuration)
 	check.Field(c.Max >= c.Min, "Max", c.Max, "at least Min")
 	if err := check.Err(); err != nil {

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/parley-go/parley/internal/configtext"
 	"github.com/parley-go/parley/internal/rng"
+	"github.com/parley-go/parley/internal/validate"
 )
 
 // A Policy says when and how often an operation is tried again. The zero value is a
@@ -21,14 +23,17 @@ type Policy struct {
 	// With 1, nothing is tried again.
 	Attempts int
 	// Backoff computes the wait before each retry. Default Exponential{}.
-	Backoff Backoff
+	Backoff Backoff `json:"-" yaml:"-"`
+	// BackoffText replaces Backoff if it is set. It is for flags and files, which cannot
+	// fill in an interface. Its key is "Backoff" in JSON and "backoff" in YAML.
+	BackoffText BackoffText `json:"Backoff" yaml:"backoff"`
 	// MaxElapsed is how long after the start of the first attempt another one may
 	// begin. It does not interrupt an attempt. For that, use a context with a deadline.
 	// Default: no limit.
 	MaxElapsed time.Duration
 	// AttemptTimeout is the timeout of each attempt. Without it, one attempt that hangs
 	// uses up the time of all others. It does not limit how long the result of [Open] or
-	// [RoundTripper] is read after the attempt. Default: no timeout.
+	// [RoundTripper] is read after the attempt. At least 100 µs. Default: no timeout.
 	AttemptTimeout time.Duration
 	// MaxRetryAfter is the longest wait that a service may ask for, with [After] or in
 	// a header. If it asks for more, there is no other attempt. Default 5 min.
@@ -69,12 +74,38 @@ type Policy struct {
 const (
 	defaultAttempts      = 3
 	defaultMaxRetryAfter = 5 * time.Minute
+	minAttemptTimeout    = 100 * time.Microsecond
 )
 
 // Check returns an error that matches ErrInvalid if a field of the policy is invalid.
-// Do, Attempts and RoundTripper call Check themselves. Call it to find mistakes when
-// your program starts.
+// Do, Attempts and RoundTripper return the same errors. Call Check to find mistakes when
+// your program starts. Only Check also refuses a wait or a limit from 2 to 999 ns, which
+// is a number that lacks its unit.
 func (p *Policy) Check() error {
+	if err := p.checkBounds(); err != nil {
+		return err
+	}
+	check := validate.New(ErrInvalid, "Policy")
+	checkUnit(check, "MaxElapsed", p.maxElapsed())
+	checkUnit(check, "MaxRetryAfter", p.maxRetryAfter())
+	switch b := p.backoff().(type) {
+	case Constant:
+		checkUnit(check, "Backoff", time.Duration(b))
+	case Exponential:
+		checkUnit(check, "Backoff.Initial", b.Initial)
+		checkUnit(check, "Backoff.Max", b.Max)
+	}
+	return check.Err()
+}
+
+func checkUnit(check *validate.Checker, field string, d time.Duration) {
+	if configtext.LacksUnit(d) {
+		check.Field(false, field, d, configtext.UnitBound)
+	}
+}
+
+// checkBounds returns an error if no operation can run with the policy.
+func (p *Policy) checkBounds() error {
 	switch {
 	case p.Attempts < 0:
 		return invalid("Policy", "Attempts", p.Attempts, "at least 0")
@@ -82,6 +113,8 @@ func (p *Policy) Check() error {
 		return invalid("Policy", "MaxElapsed", p.MaxElapsed, "at least 0")
 	case p.AttemptTimeout < 0:
 		return invalid("Policy", "AttemptTimeout", p.AttemptTimeout, "at least 0")
+	case p.AttemptTimeout > 0 && p.AttemptTimeout < minAttemptTimeout:
+		return invalid("Policy", "AttemptTimeout", p.AttemptTimeout, "at least 100µs, or 0 for none (a number without a unit means nanoseconds)")
 	case p.MaxRetryAfter < 0:
 		return invalid("Policy", "MaxRetryAfter", p.MaxRetryAfter, "at least 0")
 	case p.Elapsed < 0:
@@ -89,7 +122,7 @@ func (p *Policy) Check() error {
 	case p.MaxAfter < 0:
 		return invalid("Policy", "MaxAfter", p.MaxAfter, "at least 0")
 	}
-	switch b := p.Backoff.(type) {
+	switch b := p.backoff().(type) {
 	case nil:
 	case Constant:
 		if b < 0 {
@@ -102,6 +135,14 @@ func (p *Policy) Check() error {
 }
 
 func (p *Policy) attempts() int { return cmp.Or(p.Attempts, defaultAttempts) }
+
+// backoff returns nil for the default.
+func (p *Policy) backoff() Backoff {
+	if p.BackoffText.backoff != nil {
+		return p.BackoffText.backoff
+	}
+	return p.Backoff
+}
 
 func (p *Policy) retryable(err error) bool {
 	if p.Retryable != nil {
@@ -133,8 +174,9 @@ func (p *Policy) nextBackoff(retry int, last time.Duration) time.Duration {
 	if p.Random != nil {
 		random = p.Random
 	}
-	if p.Backoff == nil {
+	backoff := p.backoff()
+	if backoff == nil {
 		return Exponential{}.Delay(retry, last, random())
 	}
-	return max(p.Backoff.Delay(retry, last, random()), 0)
+	return max(backoff.Delay(retry, last, random()), 0)
 }
