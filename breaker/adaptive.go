@@ -3,6 +3,7 @@ package breaker
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"net/http"
 	"sync"
@@ -16,7 +17,11 @@ import (
 // between 1 and 1,000 that begins at 20, and lets 100 calls wait for up to 100 ms.
 type AdaptiveConfig struct {
 	// Algorithm computes the limit: Gradient or AIMD. Default Gradient{}.
-	Algorithm Algorithm
+	Algorithm Algorithm `json:"-" yaml:"-"`
+	// AlgorithmText replaces Algorithm if it is set. It is for flags and files, which cannot
+	// fill in an interface: "gradient" or "aimd", and any of their fields, as in
+	// "aimd timeout=200ms backoff=0.8". Its key is "Algorithm" in JSON and "algorithm" in YAML.
+	AlgorithmText string `json:"Algorithm" yaml:"algorithm"`
 	// Initial is the first limit. Default 20, or the nearest value that Min and Max
 	// allow.
 	Initial int
@@ -59,6 +64,12 @@ type AdaptiveConfig struct {
 
 func (c AdaptiveConfig) withDefaults() (*AdaptiveConfig, error) {
 	check := validate.New(ErrInvalid, "AdaptiveConfig")
+	if c.AlgorithmText != "" {
+		var err error
+		if c.Algorithm, err = parseAlgorithm(c.AlgorithmText); err != nil {
+			return nil, fmt.Errorf("%w: AdaptiveConfig.Algorithm is %q: %w", ErrInvalid, c.AlgorithmText, err)
+		}
+	}
 	if c.Algorithm == nil {
 		c.Algorithm = Gradient{}
 	}

@@ -2,9 +2,11 @@ package breaker
 
 import (
 	"cmp"
+	"errors"
 	"math"
 	"time"
 
+	"github.com/parley-go/parley/internal/configtext"
 	"github.com/parley-go/parley/internal/validate"
 )
 
@@ -12,6 +14,21 @@ import (
 type Algorithm interface {
 	withDefaults(check *validate.Checker) Algorithm
 	newController() controller
+}
+
+// parseAlgorithm reads AdaptiveConfig.AlgorithmText.
+func parseAlgorithm(text string) (Algorithm, error) {
+	switch name, settings := configtext.Split(text); {
+	case configtext.Equal(name, "gradient"):
+		var g Gradient
+		err := configtext.Apply(settings, configtext.Number("tolerance", &g.Tolerance), configtext.Duration("remeasure", &g.Remeasure))
+		return g, err
+	case configtext.Equal(name, "aimd"):
+		var a AIMD
+		err := configtext.Apply(settings, configtext.Duration("timeout", &a.Timeout), configtext.Number("backoff", &a.Backoff))
+		return a, err
+	}
+	return nil, errors.New("must be gradient or aimd")
 }
 
 // A controller computes the limit from one window to the next. It reads no clock and

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/parley-go/parley/internal/configtext"
 	"github.com/parley-go/parley/internal/rng"
 )
 
@@ -38,6 +39,18 @@ func (s State) String() string {
 
 // MarshalText returns the same text as String.
 func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// UnmarshalText reads a result of String in any letter case, or the number of a state. The error
+// matches ErrInvalid.
+func (s *State) UnmarshalText(text []byte) error {
+	if err := configtext.Enum(s, HalfOpen, string(text)); err != nil {
+		return fmt.Errorf("%w: State is %q: %w", ErrInvalid, text, err)
+	}
+	return nil
+}
+
+// UnmarshalJSON reads a string or a number as UnmarshalText does.
+func (s *State) UnmarshalJSON(data []byte) error { return configtext.FromJSON(data, s.UnmarshalText) }
 
 // Mode says whether a Breaker changes its state by itself.
 type Mode uint8
@@ -69,6 +82,18 @@ func (m Mode) String() string {
 
 // MarshalText returns the same text as String.
 func (m Mode) MarshalText() ([]byte, error) { return []byte(m.String()), nil }
+
+// UnmarshalText reads a result of String in any letter case, or the number of a mode. The error
+// matches ErrInvalid.
+func (m *Mode) UnmarshalText(text []byte) error {
+	if err := configtext.Enum(m, MetricsOnly, string(text)); err != nil {
+		return fmt.Errorf("%w: Mode is %q: %w", ErrInvalid, text, err)
+	}
+	return nil
+}
+
+// UnmarshalJSON reads a string or a number as UnmarshalText does.
+func (m *Mode) UnmarshalJSON(data []byte) error { return configtext.FromJSON(data, m.UnmarshalText) }
 
 // A Breaker is a circuit breaker: it stops calls to a service that keeps failing, and
 // tries the service again later. Create one for each service or host with New, and

@@ -2,6 +2,7 @@ package breaker
 
 import (
 	"context"
+	"fmt"
 	"iter"
 	"sync"
 	"time"
@@ -28,11 +29,13 @@ type Change struct {
 	Mode       Mode      // the mode after the change
 	Generation uint64    // the number of the new state; see Stats.Generation
 	Cause      Cause     // why the breaker changed
-	Failure    error     // the error of the last failed call; nil if To is Closed
+	Failure    error     `json:"-"` // the error of the last failed call; nil if To is Closed
 	At         time.Time // when it changed
 	// Missed is how many changes before this one the loop has missed, because it was
 	// too slow. Only the last 256 are kept.
 	Missed uint64
+	// FailureText is the text of Failure, or "". In JSON it takes the place of Failure.
+	FailureText string `json:"Failure,omitempty"`
 }
 
 const keptChanges = 256
@@ -88,6 +91,9 @@ func (l *changeLog) read(ctx context.Context) iter.Seq[Change] {
 		for n := first; ctx.Err() == nil; {
 			c, number, wait := l.get(n)
 			if wait == nil {
+				if c.Failure != nil {
+					c.FailureText = fmt.Sprint(c.Failure) // survives a nil pointer in the error
+				}
 				if !yield(c) {
 					return
 				}

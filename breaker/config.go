@@ -5,6 +5,7 @@ import (
 	"math"
 	"time"
 
+	"github.com/parley-go/parley/internal/configtext"
 	"github.com/parley-go/parley/internal/validate"
 )
 
@@ -156,6 +157,7 @@ func (c *Config) checkWindow(check *validate.Checker) {
 	check.Field(isShare(c.FailureRate), "FailureRate", c.FailureRate, "above 0 and up to 1")
 
 	check.Field(c.SlowAfter >= 0, "SlowAfter", c.SlowAfter, "at least 0")
+	check.Field(!configtext.LacksUnit(c.SlowAfter), "SlowAfter", c.SlowAfter, configtext.UnitBound)
 	check.Field(c.SlowRate == 0 || c.SlowAfter != 0, "SlowRate", c.SlowRate, "0 without SlowAfter")
 	c.SlowRate = cmp.Or(c.SlowRate, 0.5)
 	check.Field(isShare(c.SlowRate), "SlowRate", c.SlowRate, "above 0 and up to 1")
