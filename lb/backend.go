@@ -7,12 +7,14 @@ import (
 	"strconv"
 	"sync/atomic"
 	"time"
+
+	"github.com/parley-go/parley/internal/configtext"
 )
 
 // A Backend is one server that calls can be sent to.
 type Backend struct {
 	// Name identifies the backend. Required. RoundTripper uses it as the address,
-	// host:port.
+	// host:port. It must not begin or end with white space.
 	Name string
 	// Zone is the location of the backend, such as an availability zone. See
 	// Config.Zone.
@@ -66,6 +68,18 @@ func (s State) String() string {
 
 // MarshalText returns the same text as String.
 func (s State) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
+
+// UnmarshalText reads a result of String in any letter case, or the number of a state. The error
+// matches ErrInvalid.
+func (s *State) UnmarshalText(text []byte) error {
+	if err := configtext.Enum(s, Draining, string(text)); err != nil {
+		return fmt.Errorf("%w: State is %q: %w", ErrInvalid, text, err)
+	}
+	return nil
+}
+
+// UnmarshalJSON reads a string or a number as UnmarshalText does.
+func (s *State) UnmarshalJSON(data []byte) error { return configtext.FromJSON(data, s.UnmarshalText) }
 
 // A Status describes a backend at one moment.
 type Status struct {
@@ -144,7 +158,9 @@ func checkBackends(backends []Backend) ([]Backend, error) {
 	for i, config := range backends {
 		switch {
 		case config.Name == "":
-			return nil, fmt.Errorf("%w: Backend.Name of backend %d is empty", ErrInvalid, i)
+			return nil, fmt.Errorf("%w: Backend.Name of backend %d is empty: look for a stray comma in the list of names", ErrInvalid, i)
+		case config.Name != configtext.Trim(config.Name):
+			return nil, fmt.Errorf("%w: Backend.Name %q begins or ends with white space", ErrInvalid, config.Name)
 		case seen[config.Name]:
 			return nil, fmt.Errorf("%w: Backend.Name %q is used twice", ErrInvalid, config.Name)
 		case config.Weight < 0 || config.Weight > MaxWeight:

@@ -86,10 +86,12 @@ var errTimeout = errors.New("lb: check timed out")
 type CheckResult struct {
 	Backend     string        // its name
 	Healthy     bool          // as last reported to the Balancer; true before that
-	Err         error         // of the latest check; nil if it succeeded
+	Err         error         `json:"-"` // of the latest check; nil if it succeeded
 	Consecutive int           // how many checks in a row had the same result
 	Took        time.Duration // how long the latest check took
 	At          time.Time     // when the latest check ended; zero before the first
+	// ErrText is the text of Err, or "". In JSON it takes the place of Err.
+	ErrText string `json:"Err,omitempty"`
 
 	// Well is equal to Healthy.
 	//
@@ -153,12 +155,17 @@ func (k *Checker) Close() error {
 // Results returns the latest result for each backend, sorted by name.
 func (k *Checker) Results() iter.Seq[CheckResult] {
 	k.mu.Lock()
-	defer k.mu.Unlock()
 	results := make([]CheckResult, 0, len(k.targets))
 	for _, t := range k.targets {
-		result := t.result
-		result.Well, result.InARow = result.Healthy, result.Consecutive
-		results = append(results, result)
+		results = append(results, t.result)
+	}
+	k.mu.Unlock()
+	for i := range results {
+		r := &results[i]
+		r.Well, r.InARow = r.Healthy, r.Consecutive
+		if r.Err != nil {
+			r.ErrText = fmt.Sprint(r.Err) // survives a nil pointer in the error
+		}
 	}
 	slices.SortFunc(results, func(a, b CheckResult) int { return cmp.Compare(a.Backend, b.Backend) })
 	return slices.Values(results)

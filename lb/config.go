@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/parley-go/parley/internal/configtext"
 	"github.com/parley-go/parley/internal/validate"
 )
 
@@ -18,7 +19,12 @@ const (
 // failures in a row, and starts new backends slowly.
 type Config struct {
 	// Policy decides which backend gets a call. Default LatencyAware{}.
-	Policy Policy
+	Policy Policy `json:"-" yaml:"-"`
+	// PolicyText replaces Policy if it is set. It is for flags and files, which cannot fill in an
+	// interface. It is the String of a policy in any letter case, such as "round-robin" or
+	// "round_robin", or "consistent-hash load-factor=1.5". Its key is "Policy" in JSON and
+	// "policy" in YAML.
+	PolicyText string `json:"Policy" yaml:"policy"`
 
 	// Zone is the zone of this client. Calls go to backends of the same zone while at least 70%
 	// of its weight is available. Below that, the available ones get 1.4 times their usual
@@ -138,6 +144,12 @@ func checkDuration(check *validate.Checker, name string, d time.Duration) {
 
 // withDefaults returns the configuration with all defaults, or an error for its invalid fields.
 func (c Config) withDefaults() (*Config, error) {
+	if c.PolicyText != "" {
+		var err error
+		if c.Policy, err = parsePolicy(c.PolicyText); err != nil {
+			return nil, fmt.Errorf("%w: Config.Policy is %q: %w", ErrInvalid, c.PolicyText, err)
+		}
+	}
 	check := validate.New(ErrInvalid, "Config")
 	switch p := c.Policy.(type) {
 	case nil:
@@ -153,6 +165,7 @@ func (c Config) withDefaults() (*Config, error) {
 		check.Field(false, "Policy", fmt.Sprintf("a %T", p), "a policy of this package, not a pointer, or a PolicyFunc")
 		c.Policy = LatencyAware{}
 	}
+	c.Zone = configtext.Trim(c.Zone)
 	c.ZoneMinimum = cmp.Or(c.ZoneMinimum, 1)
 	check.Field(c.ZoneMinimum >= 1 && c.ZoneMinimum <= MaxBackends, "ZoneMinimum", c.ZoneMinimum, fmt.Sprintf("from 1 to %d", MaxBackends))
 

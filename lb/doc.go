@@ -28,6 +28,8 @@
 //     backends that cache. ConsistentHash also limits the load of each backend.
 //   - [PolicyFunc] is a policy of your own.
 //
+// Flags, JSON and YAML can name the policy: see Config.PolicyText.
+//
 // # Finding and checking backends
 //
 //   - A [Watcher] looks up the backends of a service, in [DNS] or with your own

@@ -1,6 +1,10 @@
 package lb
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/parley-go/parley/internal/configtext"
+)
 
 // A Policy decides which of the available backends gets a call. The policies are
 // [LatencyAware], [PowerOfTwo], [LeastConnections], [RoundRobin], [Weighted], [Random],
@@ -8,6 +12,21 @@ import "fmt"
 type Policy interface {
 	fmt.Stringer
 	kind() policyKind
+}
+
+// parsePolicy reads Config.PolicyText.
+func parsePolicy(text string) (Policy, error) {
+	name, settings := configtext.Split(text)
+	policy, err := configtext.Choose[Policy](name,
+		LatencyAware{}, PowerOfTwo{}, LeastConnections{}, RoundRobin{}, Weighted{}, Random{}, ConsistentHash{}, Maglev{})
+	if err != nil {
+		return nil, err
+	}
+	if p, ok := policy.(ConsistentHash); ok {
+		err := configtext.Apply(settings, configtext.Number("load-factor", &p.LoadFactor))
+		return p, err
+	}
+	return policy, configtext.Apply(settings)
 }
 
 // A policyKind identifies a Policy. Comparing it is faster than a type switch.

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math/bits"
 	"slices"
+
+	"github.com/parley-go/parley/internal/configtext"
 )
 
 // overprovisioning is how many times its usual load a backend is expected to handle. Envoy
@@ -153,7 +155,7 @@ func (b *Balancer) enoughAvailable(backends []*backend) bool {
 func (b *Balancer) splitByZone(backends []*backend) (local, remote []*backend) {
 	if b.config.Zone != "" && !b.policy.hashes() {
 		for _, be := range backends {
-			if be.config.Load().Zone == b.config.Zone {
+			if configtext.Trim(be.config.Load().Zone) == b.config.Zone {
 				local = append(local, be)
 			} else {
 				remote = append(remote, be)
