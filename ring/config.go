@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/parley-go/parley/internal/binaryvalue"
+	"github.com/parley-go/parley/internal/configtext"
 	"github.com/parley-go/parley/internal/validate"
 )
 
@@ -46,16 +47,20 @@ type Config struct {
 	// keys more evenly, and take more memory (12 to 16 bytes each) and time when
 	// nodes change.
 	VirtualNodes int
+	// DisableSpaceCheck allows white space around the names and zones of nodes. Set
+	// it if data is already placed by such names, because other names move keys.
+	DisableSpaceCheck bool
 }
 
 // A Node is a member of a [Ring].
 type Node struct {
 	// Name identifies the node and decides where its points lie. It must not be
-	// empty.
+	// empty, and must not begin or end with white space.
 	Name string
 	// Zone is the part of your system that can fail as a whole, such as a rack or
 	// an availability zone. [Ring.Owners] prefers nodes of different zones. Nodes
-	// without a zone share the zone "".
+	// without a zone share the zone "". Two zones must not differ only in the white
+	// space around them.
 	Zone string
 	// Weight is the node's share of the keys relative to other nodes: 1 to
 	// [MaxWeight], default 1. Raising it only moves keys to this node, and lowering
@@ -73,7 +78,7 @@ func (c Config) withDefaults() (Config, error) {
 
 // normalize checks nodes and returns a copy, sorted by name and with weights filled
 // in.
-func normalize(nodes []Node, virtualNodes int) ([]Node, error) {
+func normalize(nodes []Node, c Config) ([]Node, error) {
 	if len(nodes) > MaxNodes {
 		return nil, fmt.Errorf("%w: %d nodes: must be at most %d", ErrInvalid, len(nodes), MaxNodes)
 	}
@@ -82,13 +87,13 @@ func normalize(nodes []Node, virtualNodes int) ([]Node, error) {
 	for i := range sorted {
 		n := &sorted[i]
 		if n.Name == "" {
-			return nil, fmt.Errorf("%w: Node.Name of node %d is empty", ErrInvalid, i)
+			return nil, fmt.Errorf("%w: Node.Name of node %d is empty: look for a stray comma in the list of names", ErrInvalid, i)
 		}
 		n.Weight = cmp.Or(n.Weight, 1)
 		if n.Weight < 0 || n.Weight > MaxWeight {
 			return nil, fmt.Errorf("%w: Node.Weight of %q is %d: must be 1 to %d", ErrInvalid, n.Name, n.Weight, MaxWeight)
 		}
-		if points += n.Weight * virtualNodes; points > MaxPoints {
+		if points += n.Weight * c.VirtualNodes; points > MaxPoints {
 			return nil, fmt.Errorf("%w: sum of Node.Weight times Config.VirtualNodes is %d up to %q: must be at most %d",
 				ErrInvalid, points, n.Name, MaxPoints)
 		}
@@ -99,5 +104,27 @@ func normalize(nodes []Node, virtualNodes int) ([]Node, error) {
 			return nil, fmt.Errorf("%w: node %q", ErrDuplicate, sorted[i].Name)
 		}
 	}
-	return sorted, nil
+	if c.DisableSpaceCheck {
+		return sorted, nil
+	}
+	return sorted, checkSpace(sorted)
+}
+
+// checkSpace returns an error for a name with white space around it, and for a zone that is
+// written in two ways. The ring would take that for two zones, and could put all replicas of a
+// key into it.
+func checkSpace(nodes []Node) error {
+	spellings := map[string]string{}
+	for _, n := range nodes {
+		if n.Name != configtext.Trim(n.Name) {
+			return fmt.Errorf("%w: Node.Name %q begins or ends with white space", ErrInvalid, n.Name)
+		}
+		zone := configtext.Trim(n.Zone)
+		if other, ok := spellings[zone]; !ok {
+			spellings[zone] = n.Zone
+		} else if other != n.Zone {
+			return fmt.Errorf("%w: Node.Zone of %q is %q, which differs from the zone %q only in white space", ErrInvalid, n.Name, n.Zone, other)
+		}
+	}
+	return nil
 }

@@ -104,10 +104,10 @@ func (d *Directory) UnmarshalBinary(data []byte) error {
 func (d *Directory) MarshalJSON() ([]byte, error) { return marshalAssignments(d.copyNodes()) }
 
 // UnmarshalJSON replaces all assignments by those that MarshalJSON encoded, and
-// keeps the fallback. null leaves d unchanged. The error is ErrCorrupt, and d is
-// unchanged then.
+// keeps the fallback. null leaves d unchanged. The error is ErrCorrupt, also for a
+// key that occurs twice or has the node null, and d is unchanged then.
 func (d *Directory) UnmarshalJSON(data []byte) error {
-	nodes, err := unmarshalAssignments(data)
+	nodes, err := unmarshalAssignments(data, false)
 	if err == nil && nodes != nil {
 		d.setNodes(nodes)
 	}

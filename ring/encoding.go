@@ -1,6 +1,7 @@
 package ring
 
 import (
+	"bytes"
 	"encoding/binary"
 	"encoding/json"
 	"fmt"
@@ -68,10 +69,26 @@ func marshalAssignments(nodes map[string]string) ([]byte, error) {
 	return json.Marshal(nodes) // sorts the keys
 }
 
-// unmarshalAssignments returns what marshalAssignments encoded, or nil for null.
-func unmarshalAssignments(data []byte) (nodes map[string]string, err error) {
+// unmarshalAssignments returns what marshalAssignments encoded, or nil for null. If allowNull is
+// set, null as a node counts as "".
+func unmarshalAssignments(data []byte, allowNull bool) (nodes map[string]string, err error) {
+	if !utf8.Valid(data) {
+		return nil, fmt.Errorf("%w: the JSON is not UTF-8", ErrCorrupt)
+	}
 	if err := json.Unmarshal(data, &nodes); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCorrupt, err)
+	}
+	// The map shows neither repeated keys nor null. The tokens are "{", the keys and nodes, and "}".
+	tokens, seen := json.NewDecoder(bytes.NewReader(data)), map[json.Token]bool{}
+	for _, _ = tokens.Token(); tokens.More(); {
+		key, _ := tokens.Token()
+		if node, _ := tokens.Token(); node == nil && !allowNull {
+			return nil, fmt.Errorf("%w: the node of key %q is null", ErrCorrupt, key)
+		}
+		if seen[key] {
+			return nil, fmt.Errorf("%w: %w: key %q", ErrCorrupt, ErrDuplicate, key)
+		}
+		seen[key] = true
 	}
 	return nodes, nil
 }

@@ -31,7 +31,7 @@ func NewMaglev(names []string) *Maglev { return newMaglev(equalWeightNodes(names
 //
 // Errors: [ErrInvalid] and [ErrDuplicate].
 func NewWeightedMaglev(nodes ...Node) (*Maglev, error) {
-	nodes, err := normalize(nodes, 0)
+	nodes, err := normalize(nodes, Config{})
 	if err != nil {
 		return nil, err
 	}

@@ -139,9 +139,10 @@ func (r *Range) UnmarshalBinary(data []byte) error {
 func (r *Range) MarshalJSON() ([]byte, error) { return marshalAssignments(r.nodesByStart()) }
 
 // UnmarshalJSON replaces all ranges by those that MarshalJSON encoded. null leaves r
-// unchanged. The error is ErrCorrupt, and r is unchanged then.
+// unchanged. The error is ErrCorrupt, also for a Start that occurs twice, and r is
+// unchanged then.
 func (r *Range) UnmarshalJSON(data []byte) error {
-	nodes, err := unmarshalAssignments(data)
+	nodes, err := unmarshalAssignments(data, true)
 	if err == nil && nodes != nil {
 		r.setRanges(nodes)
 	}

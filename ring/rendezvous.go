@@ -29,7 +29,7 @@ func NewRendezvous(names []string) *Rendezvous { return newRendezvous(equalWeigh
 //
 // Errors: [ErrInvalid] and [ErrDuplicate].
 func NewWeightedRendezvous(nodes ...Node) (*Rendezvous, error) {
-	nodes, err := normalize(nodes, 0)
+	nodes, err := normalize(nodes, Config{})
 	if err != nil {
 		return nil, err
 	}

@@ -17,6 +17,7 @@ import (
 // copied.
 type Ring struct {
 	noJSON
+	config  Config
 	current atomic.Pointer[Snapshot]
 	mu      sync.Mutex // held while nodes change
 }
@@ -29,11 +30,11 @@ func New(c Config, nodes ...Node) (*Ring, error) {
 	if err != nil {
 		return nil, err
 	}
-	nodes, err = normalize(nodes, c.VirtualNodes)
+	nodes, err = normalize(nodes, c)
 	if err != nil {
 		return nil, err
 	}
-	r := &Ring{}
+	r := &Ring{config: c}
 	r.current.Store(newSnapshot(1, nodes, c.VirtualNodes))
 	return r, nil
 }
@@ -88,7 +89,7 @@ func (r *Ring) change(update func(old []Node) []Node) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	old := r.current.Load()
-	nodes, err := normalize(update(slices.Clone(old.nodes)), old.virtualNodes)
+	nodes, err := normalize(update(slices.Clone(old.nodes)), r.config)
 	if err != nil {
 		return err
 	}
