@@ -65,13 +65,15 @@ func measure(nodes []node, idle time.Duration) []result {
 	slices.Sort(latencies)
 	time.Sleep(2 * time.Second)
 	burst := usageOf(func() { fill(nodes, setCount, burstSize/setCount) })
+	idleAll, idleOwn := idleBytes(nodes, idle)
 	return []result{
 		{"one update is on all nodes, median, ms", latencies[singles/2] * 1e3},
 		{"one update, bytes for each peer", singleBytes / singles / (nodeCount - 1)},
 		{"a burst of 5,000 is on all nodes, ms", burst.seconds * 1e3},
 		{"burst, processor time of all nodes for an update, µs", burst.processor / burstSize * 1e6},
 		{"burst, bytes for an update and peer", burst.bytes / burstSize / (nodeCount - 1)},
-		{"idle, bytes a second and node", idleUsage(nodes, idle).bytes / idle.Seconds() / nodeCount},
+		{"idle, bytes a second and node", idleAll},
+		{"the same without the pings and framing of `transport/tcp`", idleOwn},
 	}
 }
 
@@ -81,13 +83,9 @@ func measureSize(values int, idle time.Duration) {
 	empty := heapBytes()
 	fill(nodes, values, 1)
 	read := heapBytes()
-	time.Sleep(2 * time.Second)
-	store := nodes[0].(parleyNode).store
-	before := store.Stats().SentBytes
-	used := usageOf(func() { time.Sleep(idle) })
-	own := float64(store.Stats().SentBytes - before)
+	all, own := idleBytes(nodes, idle)
 	fmt.Printf("%d values, for each node: %.1f MB after all were read, %.1f MB later, %.1f idle bytes a second, %.1f of them from the store\n",
-		values, (read-empty)/nodeCount/1e6, (heapBytes()-empty)/nodeCount/1e6, used.bytes/idle.Seconds()/nodeCount, own/idle.Seconds())
+		values, (read-empty)/nodeCount/1e6, (heapBytes()-empty)/nodeCount/1e6, all, own)
 }
 
 // fill adds elements to sets, and waits until every node has read all of them.
@@ -115,15 +113,30 @@ func awaitSize(nodes []node, name string, size int, began time.Time) {
 	}
 }
 
-// idleUsage measures nodes that have no update left to send.
-func idleUsage(nodes []node, idle time.Duration) usage {
+// idleBytes returns the bytes a second of a node that has no update left to send: all of them, and
+// those that do not come from Parley's transport.
+func idleBytes(nodes []node, idle time.Duration) (all, own float64) {
 	for _, n := range nodes {
 		if d, ok := n.(dskitNode); ok {
 			d.dropBroadcasts()
 		}
 	}
 	time.Sleep(2 * time.Second)
-	return usageOf(func() { time.Sleep(idle) })
+	before := sentByStores(nodes)
+	all = usageOf(func() { time.Sleep(idle) }).bytes / idle.Seconds() / nodeCount
+	if _, isParley := nodes[0].(parleyNode); !isParley {
+		return all, all
+	}
+	return all, (sentByStores(nodes) - before) / idle.Seconds() / nodeCount
+}
+
+func sentByStores(nodes []node) (bytes float64) {
+	for _, n := range nodes {
+		if p, ok := n.(parleyNode); ok {
+			bytes += float64(p.store.Stats().SentBytes)
+		}
+	}
+	return bytes
 }
 
 type usage struct{ seconds, processor, bytes float64 }
