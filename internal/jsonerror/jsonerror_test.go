@@ -6,7 +6,10 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestErrorsAreTextInJSON(t *testing.T) {
 	text, err := json.Marshal([]error{New(`a "b"`), Wrap(io.EOF), Wrap(nil)})
