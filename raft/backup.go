@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"slices"
 
 	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/raft/internal/codec"
@@ -96,7 +97,7 @@ func appendBackupHeader(b []byte, info SnapshotInfo, size int64) []byte {
 // applied when Backup is called. To include everything that was acknowledged by any node,
 // call Barrier before. Backup works on every node, also if the group has no leader.
 //
-// Start a new group from it with Config.Backup. The errors are those of Snapshot, and that
+// Start a new group from it with Config.Backup or Restore. The errors are those of Snapshot, and that
 // of w. Close waits for a running call of w.Write, and Backup then returns
 // ErrClosed.
 func (n *Node) Backup(ctx context.Context, w io.Writer) error {
@@ -138,6 +139,34 @@ func (b *backupReader) Read(p []byte) (int, error) {
 		return 0, ErrClosed
 	}
 	return b.r.Read(p)
+}
+
+// Restore writes a backup into an empty storage, like a first Start with Config.Backup. It needs
+// no state machine. id has the Group and the Node that will use the storage; its Disk is ignored.
+// Restore the same backup with the same membership for all members. Then close the storage, and
+// start the nodes as usual.
+//
+// The errors are ErrMembership, ErrInvalid if the storage is not empty, and those of the backup
+// and the storage. After an error, call Restore again.
+func Restore(storage Storage, id Identity, m Membership, backup io.Reader) error {
+	if err := errors.Join(m.Validate(), checkSpaces(ErrMembership, slices.Concat(m.Voters, m.Learners)...)); err != nil {
+		return err
+	}
+	if !m.Contains(id.Node) {
+		return fmt.Errorf("%w: node %q is not among the voters %q or the learners %q", ErrMembership, id.Node, m.Voters, m.Learners)
+	}
+	state, err := storage.Load()
+	if err != nil {
+		return fmt.Errorf("raft: loading: %w", err)
+	}
+	if !isEmpty(state) {
+		return fmt.Errorf("%w: a backup can only be restored into an empty storage", ErrInvalid)
+	}
+	if _, err := identify(storage, id.Group, id.Node); err != nil {
+		return err
+	}
+	_, err = (&Config{Storage: storage, Voters: m.Voters, Learners: m.Learners, Backup: backup}).restoreBackup()
+	return err
 }
 
 // restoreBackup saves the snapshot of Config.Backup in the Storage, as the first state of

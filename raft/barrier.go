@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/raft/core"
 )
 
@@ -45,7 +44,7 @@ func (n *Node) Barrier(ctx context.Context) error {
 // leader that has confirmed it. timeouts is the number of earlier attempts without an answer.
 func (n *Node) readIndex(ctx context.Context, timeouts int) (index, term uint64, err error) {
 	if ctx.Err() != nil {
-		return 0, 0, contexterror.Of(ctx)
+		return 0, 0, n.explainWait(ctx, "the read has not begun")
 	}
 	if n.isLeader.Load() {
 		return n.readIndexAsLeader(ctx)

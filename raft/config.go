@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/parley-go/parley/internal/rng"
@@ -61,8 +63,12 @@ type Config struct {
 	// The group begins to work when 3 of 3, or 4 of 5 voters are running. Once Node.Ready has
 	// returned on all voters, any majority is enough. Both fields are ignored if the Storage
 	// is not empty. To add a node to an existing group, start it without Voters and Learners,
-	// and call Reconfigure on any node.
+	// and call AddVoter on any member.
 	Voters, Learners []string
+	// JoinIfNotVoter lets all nodes have the same configuration, such as the pods of a
+	// StatefulSet. A node that is not among Voters and Learners then ignores them and Backup,
+	// and waits until it is added. By default, its first Start returns ErrInvalid.
+	JoinIfNotVoter bool
 	// Backup is what Node.Backup has written. A new group starts with this state if all its
 	// nodes have the same Voters and the same Backup. Stop the old group before. The indexes
 	// of the new group are a trillion higher than those in the backup. Backup is ignored
@@ -183,26 +189,52 @@ func (c *Config) validate() error {
 	return nil
 }
 
-// checkFirstStart returns an error if a node that has never been started is not in its own
-// first membership, because its name or one of the Voters is probably misspelled.
-func (c *Config) checkFirstStart() error {
-	name, first := c.Transport.Local(), Membership{Voters: c.Voters, Learners: c.Learners}
-	if len(c.Voters)+len(c.Learners) == 0 || first.Contains(name) {
-		return nil
-	}
-	return fmt.Errorf("%w: Config.Voters is %q: must contain the name of the node, %q; to join an existing group, leave Voters empty", ErrInvalid, c.Voters, name)
+// isFirstMember reports whether the node is one of the Voters and Learners.
+func (c *Config) isFirstMember() bool {
+	return Membership{Voters: c.Voters, Learners: c.Learners}.Contains(c.Transport.Local())
 }
 
-// identify returns the id of the disk. It returns an error if the Storage contains the
+// checkFirstStart returns an error if a name is probably misspelled. It is for a node that has
+// never been started, so that an existing group can keep any names.
+func (c *Config) checkFirstStart() error {
+	name, first := c.Transport.Local(), slices.Concat(c.Voters, c.Learners)
+	if err := checkSpaces(ErrInvalid, first...); err != nil {
+		return fmt.Errorf("%w (in Config.Voters or Config.Learners)", err)
+	}
+	if len(first) == 0 || c.isFirstMember() {
+		return nil
+	}
+	similar := slices.ContainsFunc(first, func(other string) bool { return strings.EqualFold(other, strings.TrimSpace(name)) })
+	if c.JoinIfNotVoter && !similar {
+		return nil
+	}
+	advice := "to join an existing group, leave Voters empty or set JoinIfNotVoter"
+	if similar {
+		advice = "letter case and white space matter"
+	}
+	return fmt.Errorf("%w: Config.Voters is %q: must contain the name of the node, %q; %s", ErrInvalid, c.Voters, name, advice)
+}
+
+// checkSpaces returns an error of the given kind if there is white space around a name, as it
+// remains from a list such as "a, b, c".
+func checkSpaces(kind error, names ...string) error {
+	for _, name := range names {
+		if strings.TrimSpace(name) != name {
+			return fmt.Errorf("%w: the name %q begins or ends with white space", kind, name)
+		}
+	}
+	return nil
+}
+
+// identify returns the id of the disk. It returns an error if the storage contains the
 // data of another node or group.
-func (c *Config) identify() (disk uint64, err error) {
-	own := Identity{Group: c.Group, Node: c.Transport.Local(), Disk: max(rng.Uint64(), 1)}
-	id, err := c.Storage.Identify(own)
+func identify(storage Storage, group, node string) (disk uint64, err error) {
+	id, err := storage.Identify(Identity{Group: group, Node: node, Disk: max(rng.Uint64(), 1)})
 	switch {
 	case err != nil:
 		return 0, fmt.Errorf("raft: identifying the storage: %w", err)
-	case id.Group != own.Group || id.Node != own.Node:
-		return 0, fmt.Errorf("%w: Config.Storage contains the data of node %q of group %q, but this is node %q of group %q", ErrInvalid, id.Node, id.Group, own.Node, own.Group)
+	case id.Group != group || id.Node != node:
+		return 0, fmt.Errorf("%w: Config.Storage contains the data of node %q of group %q, but this is node %q of group %q", ErrInvalid, id.Node, id.Group, node, group)
 	}
 	return id.Disk, nil
 }

@@ -26,10 +26,11 @@
 //     meantime. Use it for commands that must not be repeated, such as a payment.
 //   - [Node.Barrier] makes the next read from the local state machine linearizable.
 //     Without it, a read can return old data.
-//   - [Node.Reconfigure] adds and removes nodes. [Node.TransferLeadership] makes another
-//     node the leader. [Node.Shutdown] stops a node without failing commands.
-//   - [Node.Ready] waits until a new node has caught up, and [Node.Leaders] reports every
-//     new leader.
+//   - [Node.AddVoter] and [Node.Remove] change the members. [Node.TransferLeadership] makes
+//     another node the leader. [Node.Shutdown] stops a node without failing commands.
+//   - [Node.Ready] waits until a new node has caught up, and [Node.CheckReady] is for a
+//     readiness probe. [Node.Health] shows all members, and whether one of them may stop.
+//   - [Node.Leaders] reports every new leader.
 //   - [Connect] returns a [Client], which proposes and reads from outside of the group.
 //   - [Host] runs many groups on the same nodes, for example one for each shard.
 //   - A [DurableStateMachine] keeps its state on disk, and restarts without a replay.
@@ -63,7 +64,7 @@
 // command is lost if there are other voters, and only one voter loses its disk at a time.
 // Wait until [Node.Ready] returns before you replace the next disk.
 //
-// If the machine does not return, remove the node with [Node.Reconfigure] and add another
+// If the machine does not return, remove the node with [Node.Remove] and add another
 // one. Never start a node with an old copy of its Storage, for example from a backup of
 // the machine: it has forgotten what it promised since.
 //

@@ -42,6 +42,9 @@ var (
 	// ErrMembershipChanged means that the membership has changed since the caller of
 	// Reconfigure has read it. Read it again, and decide again.
 	ErrMembershipChanged = errors.New("raft: the membership has changed")
+	// ErrUnsafe means that the group would have no healthy majority if a node were stopped or
+	// removed.
+	ErrUnsafe = errors.New("raft: unsafe")
 	// ErrSessionExpired means that the group has dropped a session to make room for newer
 	// ones. The command was not applied, unless the error also matches ErrUncertain.
 	ErrSessionExpired = errors.New("raft: session expired")

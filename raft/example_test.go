@@ -427,3 +427,28 @@ func ExampleRecover() {
 	}
 	fmt.Println("start node a now; all commands after index", last, "are lost")
 }
+
+// Ask before you stop a node for maintenance.
+func ExampleNode_Health() {
+	nodes, _, stop := startThree()
+	defer stop()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+
+	var health raft.Health
+	for health.FailureTolerance < 1 { // the group has just started
+		var err error
+		if health, err = nodes["a"].Health(ctx); err != nil {
+			fmt.Println(err)
+			return
+		}
+	}
+	var member raft.MemberHealth = health.Members[1]
+	fmt.Printf("%s has the problem %q\n", member.Node, member.Problem)
+	fmt.Println(health.CanStop("b"))
+	fmt.Println(health.CanStop("b", "c"))
+	// Output:
+	// b has the problem ""
+	// <nil>
+	// raft: unsafe: without ["b" "c"], no majority of the voters is healthy
+}

@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"iter"
 	"log/slog"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/parley-go/parley/internal/service"
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/codec"
 	"github.com/parley-go/parley/transport"
@@ -37,18 +40,23 @@ type Host struct {
 	otherVersions map[string]struct{} // nodes whose messages have an unknown version, up to MaxMembers
 }
 
-// NewHost starts a host. A transport can have one host for each service name. The error
-// is that of an invalid config.
+// NewHost starts a host. A transport can have one host for each service name, and Start without
+// a Config.Group uses the default name. The error matches ErrInvalid.
 func NewHost(config HostConfig) (*Host, error) {
 	config, err := config.withDefaults()
 	if err != nil {
 		return nil, err
+	}
+	release, err := service.Reserve(config.Transport, config.Service)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w; to run several groups, give each a Config.Group, or start them all on one Host", ErrInvalid, err)
 	}
 	h := &Host{config: config, startTime: time.Now(), groups: map[string]*Node{}, otherVersions: map[string]struct{}{}}
 	h.timers = startTimers(h)
 	h.stops = []func(){
 		config.Transport.Serve(config.Service, h.handleRequest),
 		config.Transport.Receive(config.Service, h.handleMessages),
+		release,
 	}
 	return h, nil
 }
@@ -155,6 +163,22 @@ func (h *Host) Nodes() iter.Seq[*Node] {
 	}
 }
 
+// eachNode calls f for all nodes at the same time. It joins the errors, in the order of the groups.
+func (h *Host) eachNode(f func(*Node) error) error {
+	nodes := slices.SortedFunc(h.Nodes(), func(a, b *Node) int { return strings.Compare(a.config.Group, b.config.Group) })
+	errs := make([]error, len(nodes))
+	var all sync.WaitGroup
+	for i, n := range nodes {
+		all.Go(func() {
+			if err := f(n); err != nil {
+				errs[i] = fmt.Errorf("group %q: %w", n.config.Group, err)
+			}
+		})
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
 // Close closes all nodes and waits for all goroutines. It may be called more than once.
 // The error is always nil.
 func (h *Host) Close() error {
@@ -172,6 +196,12 @@ func (h *Host) Close() error {
 		h.timers.close()
 	})
 	return nil
+}
+
+func (h *Host) isClosed() bool {
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	return h.closed
 }
 
 // now returns the time since the host was started. All nodes use this clock.

@@ -9,7 +9,7 @@ import (
 // start: it has saved and applied the log, it receives new entries as they are committed, and
 // its disk counts for majorities. In a rolling restart, wait for Ready before you stop the next
 // node. Once Ready has succeeded, it always returns at once, even if the node falls behind.
-// Barrier tells whether the group works at present. The errors are those of Barrier.
+// CheckReady tells whether the group works at present. The errors are those of Barrier.
 func (n *Node) Ready(ctx context.Context) error {
 	for {
 		n.mu.Lock()
@@ -22,6 +22,33 @@ func (n *Node) Ready(ctx context.Context) error {
 			return err
 		}
 	}
+}
+
+// CheckReady is for a readiness probe, such as an lb.Dependency. It returns nil if Ready does,
+// and if a majority confirms a leader now and this node has applied what is committed. Otherwise it
+// waits until ctx ends, but for at most two election timeouts, and returns the reason. It does not
+// wait if the node already knows that voters are missing. The errors are those of Barrier.
+func (n *Node) CheckReady(ctx context.Context) error {
+	limit := 2 * n.config.Election
+	n.mu.Lock()
+	if n.noLeaderReason() != "" {
+		limit = 0
+	}
+	n.mu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	if err := n.Ready(ctx); err != nil {
+		return err
+	}
+	return n.Barrier(ctx)
+}
+
+// CheckReady calls Node.CheckReady for all groups at the same time. The errors name their groups.
+func (h *Host) CheckReady(ctx context.Context) error {
+	if h.isClosed() {
+		return ErrClosed
+	}
+	return h.eachNode(func(n *Node) error { return n.CheckReady(ctx) })
 }
 
 // readiness finds out whether a node has caught up.

@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/raft/core"
@@ -13,7 +14,8 @@ import (
 )
 
 // Reconfigure changes the members of the group. Call it on any node. It can add and
-// remove several nodes at once, and returns when the change is committed.
+// remove several nodes at once, and returns when the change is committed. For one node, prefer
+// AddVoter, AddLearner and Remove, which refuse misspelled names and unsafe changes.
 //
 // Start from the present membership, so that two callers cannot undo the change of each
 // other. If the membership has changed since then, the error is ErrMembershipChanged:
@@ -42,6 +44,10 @@ func (n *Node) Reconfigure(ctx context.Context, m Membership) error {
 		m.Outgoing = nil // m may have been read during another change
 	}
 	if err := m.Validate(); err != nil {
+		return err
+	}
+	added := slices.DeleteFunc(slices.Concat(m.Voters, m.Learners), n.Status().Membership.Contains)
+	if err := checkSpaces(ErrMembership, added...); err != nil {
 		return err
 	}
 	encoded, _ := m.AppendBinary(binary.AppendUvarint(nil, m.Version)) // the error is always nil

@@ -3,6 +3,7 @@ package raft
 import (
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/raft/core"
@@ -20,7 +21,7 @@ const skippedIndexes = 1_000_000_000_000
 //
 // Stop all nodes first, and call Recover for only one of them. m is the membership of the
 // new group, in which that node must be a voter. It is easiest to make it the only one,
-// and to add the others with Reconfigure:
+// and to add the others with AddVoter:
 //
 //	last, err := raft.Recover(log, raft.Membership{Voters: []string{"a"}})
 //
@@ -48,6 +49,9 @@ func Recover(storage Storage, m Membership) (last uint64, err error) {
 		return 0, fmt.Errorf("%w: there is nothing to recover, because no node has used the storage", ErrInvalid)
 	case !m.IsVoter(id.Node):
 		return 0, fmt.Errorf("%w: the storage contains the data of node %q, but the voters are %q", ErrMembership, id.Node, m.Voters)
+	}
+	if err := checkSpaces(ErrMembership, without(slices.Concat(m.Voters, m.Learners), id.Node)...); err != nil {
+		return 0, err
 	}
 	old, err := core.New(core.Config{ID: id.Node, Disk: id.Disk}, state, 0)
 	if err != nil {

@@ -6,7 +6,9 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"time"
 
+	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/codec"
 	"github.com/parley-go/parley/transport"
 )
@@ -19,12 +21,20 @@ type nodeReport struct {
 	applied uint64 // Status.Applied
 	flags   byte
 	reason  string // why the node makes no progress; empty if it does
+
+	group   uint64        // see Node.groupID
+	saved   uint64        // the entries up to here are committed and saved
+	silence time.Duration // since the last message of a leader
+
+	saveAge, applyAge time.Duration // see watchdog
 }
 
 // The flags of a nodeReport.
 const (
 	reportStalled  = 1 << iota // the node has failed, or its storage or state machine does not keep up
 	reportStopping             // Shutdown was called
+	reportNoLeader             // the node knows no leader
+	reportNewDisk              // its disk does not count for majorities
 )
 
 func reportOf(n *Node) nodeReport {
@@ -41,6 +51,18 @@ func reportOf(n *Node) nodeReport {
 	if n.handover.stopping.Load() {
 		r.flags |= reportStopping
 	}
+	c := n.core
+	if c.Leader() == "" {
+		r.flags |= reportNoLeader
+	}
+	if !c.Registered() {
+		r.flags |= reportNewDisk
+	}
+	if c.Role() != core.Leader {
+		r.silence = n.host.now() - c.LastContact()
+	}
+	r.group, r.saved = n.groupID(), min(c.SavedIndex(), c.CommitIndex())
+	r.saveAge, r.applyAge = n.watchdog.storage.age, n.watchdog.machine.age
 	return r
 }
 
@@ -48,13 +70,19 @@ func (r nodeReport) append(b []byte) []byte {
 	b = binary.AppendUvarint(b, r.level)
 	b = binary.AppendUvarint(b, r.version)
 	b = binary.AppendUvarint(b, r.applied)
-	return appendString(append(b, r.flags), r.reason)
+	b = appendString(append(b, r.flags), r.reason)
+	for _, v := range [...]uint64{r.group, r.saved, uint64(r.silence), uint64(r.saveAge), uint64(r.applyAge)} {
+		b = binary.AppendUvarint(b, v)
+	}
+	return b
 }
 
 func decodeReport(response []byte) (nodeReport, error) {
 	r := codec.Reader{Rest: response}
 	report := nodeReport{level: r.Uvarint(), version: r.Uvarint(), applied: r.Uvarint(), flags: r.Byte()}
 	report.reason = string(r.Bytes(math.MaxInt32))
+	report.group, report.saved = r.Uvarint(), r.Uvarint()
+	report.silence, report.saveAge, report.applyAge = time.Duration(r.Uvarint()), time.Duration(r.Uvarint()), time.Duration(r.Uvarint())
 	return report, r.Err
 }
 

@@ -3,9 +3,6 @@ package raft
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
-	"sync"
 )
 
 // Shutdown stops the node without failing a command. Call it after SIGTERM, when your service
@@ -23,16 +20,5 @@ func (n *Node) Shutdown(ctx context.Context) error {
 // Shutdown calls Node.Shutdown for all nodes at the same time, and closes the host. The groups
 // that it leads are spread over the other hosts.
 func (h *Host) Shutdown(ctx context.Context) error {
-	nodes := slices.Collect(h.Nodes())
-	errs := make([]error, len(nodes))
-	var all sync.WaitGroup
-	for i, n := range nodes {
-		all.Go(func() {
-			if err := n.Shutdown(ctx); err != nil {
-				errs[i] = fmt.Errorf("group %q: %w", n.config.Group, err)
-			}
-		})
-	}
-	all.Wait()
-	return errors.Join(append(errs, h.Close())...)
+	return errors.Join(h.eachNode(func(n *Node) error { return n.Shutdown(ctx) }), h.Close())
 }

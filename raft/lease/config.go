@@ -38,9 +38,12 @@ type Config struct {
 	// Close it after the Leases.
 	Storage raft.Storage
 	// Voters are the nodes of a new group. Use the same on each of them. To add a node to an
-	// existing group, start it without Voters, and call Leases.Node().Reconfigure on another
+	// existing group, start it without Voters, and call Leases.Node().AddVoter on another
 	// node.
 	Voters []string
+	// JoinIfNotVoter makes a node that is not among Voters wait until it is added, as in
+	// raft.Config.
+	JoinIfNotVoter bool
 	// TTL is how long a lease stays with a node that no longer answers. It must be the same
 	// on all nodes of the group, from 1 s to 1 h. The default is DefaultTTL.
 	//

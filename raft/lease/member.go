@@ -45,7 +45,7 @@ func startMember(host *raft.Host, config Config) (*member, error) {
 	m.node, err = host.Start(raft.Config{
 		Group: groupName, Storage: config.Storage, StateMachine: m, Voters: config.Voters,
 		Heartbeat: config.TTL / 100, Election: config.TTL / 10, Logger: config.Logger,
-		Backup: config.Backup, Version: formatVersion, CheckCommand: m.checkCommand,
+		Backup: config.Backup, Version: formatVersion, CheckCommand: m.checkCommand, JoinIfNotVoter: config.JoinIfNotVoter,
 	})
 	if err != nil {
 		m.cancel()

@@ -7,7 +7,8 @@
 //	err = errors.Join(node.Close(), log.Close())
 //
 // A [Log] is a raft.Storage. It uses one directory for each node, with the log, the hard
-// state and the snapshots. [Verify] checks a directory without opening it.
+// state and the snapshots. [Verify] checks a directory without changing it, and [Read] also
+// returns its entries.
 //
 // # Guarantees
 //

@@ -66,6 +66,10 @@ func ExampleVerify() {
 	report, err = wal.Verify(dir)
 	fmt.Println(report.First, report.Last, report.Torn, err)
 
+	state, _, _ := wal.Read(dir)
+	text, command := raft.DescribeEntry(state.Entries[0])
+	fmt.Printf("%s %q\n", text, command)
+
 	// A bit flips.
 	files, _ := filepath.Glob(filepath.Join(dir, "*.wal"))
 	content, _ := os.ReadFile(files[0])
@@ -77,5 +81,6 @@ func ExampleVerify() {
 	}
 	// Output:
 	// 1 3 false <nil>
+	// command "command"
 	// 0000000000000001.wal 592
 }

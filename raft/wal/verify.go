@@ -31,21 +31,30 @@ type Report struct {
 // directory is open. During Verify, Open returns ErrLocked.
 func Verify(dir string) (Report, error) { return verify(disk.OS{}, dir) }
 
+// Read is like Verify, and also returns what Log.Load would. raft.DescribeEntry explains the
+// entries. Those after State.Hard.Commit may not be committed.
+func Read(dir string) (raft.State, Report, error) { return read(disk.OS{}, dir) }
+
 func verify(files disk.FS, dir string) (Report, error) {
+	_, report, err := read(files, dir)
+	return report, err
+}
+
+func read(files disk.FS, dir string) (raft.State, Report, error) {
 	names, err := files.List(dir)
 	if err != nil {
-		return Report{}, err
+		return raft.State{}, Report{}, err
 	}
 	if slices.Contains(names, lockName) { // because Lock would create the file
 		lock, err := files.Lock(filepath.Join(dir, lockName))
 		if err != nil {
-			return Report{}, err
+			return raft.State{}, Report{}, err
 		}
 		defer lock.Close()
 	}
 	r, err := recoverDir(files, dir, checkAll)
 	if err != nil {
-		return Report{}, err
+		return raft.State{}, Report{}, err
 	}
-	return r.report, nil
+	return raft.State{Hard: r.hard, Snapshot: r.report.Snapshot, Entries: r.entries}, r.report, nil
 }
