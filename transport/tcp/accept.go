@@ -59,13 +59,16 @@ func (t *Transport) logRefusal(raw net.Conn, err error) {
 		return
 	}
 	level := slog.LevelWarn
-	if errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) {
+	if isHangUp(err) {
 		// The other side has closed the connection without sending anything. Load balancers
 		// and port monitors do that to check that the node accepts connections.
 		level = slog.LevelDebug
 	}
 	t.config.Logger.Log(t.ctx, level, "connection refused", "node", t.name, "address", raw.RemoteAddr().String(), "error", err)
 }
+
+// isHangUp reports whether the other side has closed the connection instead of sending something.
+func isHangUp(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) }
 
 // acceptStream does the handshake of the node that accepts.
 func (t *Transport) acceptStream(raw net.Conn) error {
@@ -93,6 +96,10 @@ func (t *Transport) acceptStream(raw net.Conn) error {
 func (t *Transport) acceptHello(sock *socket, h *hello) error {
 	if err := h.check(); err != nil {
 		return err
+	}
+	if h.target == "" {
+		t.answerWithName(sock)
+		return nil
 	}
 	if h.target != t.name {
 		return fmt.Errorf("this is node %q, not %q", t.name, h.target)

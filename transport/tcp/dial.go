@@ -62,6 +62,9 @@ func (t *Transport) resolve(name string) (addr string, err error) {
 	if addr, err = t.config.Resolve(name); err != nil {
 		return "", fmt.Errorf("resolve: %w", err)
 	}
+	if addr == "" {
+		return "", fmt.Errorf("resolve: Config.Resolve has no address for node %q", name)
+	}
 	return addr, nil
 }
 
@@ -95,12 +98,9 @@ func (c *conn) handshake(raw net.Conn, large bool) (*socket, *hello, error) {
 	}
 	mine := c.t.hello()
 	mine.target, mine.conn, mine.large = c.peer.name, c.id, large
-	if _, err := sock.Write(appendHello(nil, mine)); err != nil {
-		return nil, nil, fmt.Errorf("handshake: %w", err)
-	}
-	h, err := readHello(sock)
+	h, err := exchangeHellos(sock, mine)
 	if err != nil {
-		return nil, nil, fmt.Errorf("handshake: %w", readableError(err))
+		return nil, nil, err
 	}
 	if err := h.check(); err != nil {
 		return nil, nil, fmt.Errorf("handshake: %w", err)
@@ -109,6 +109,21 @@ func (c *conn) handshake(raw net.Conn, large bool) (*socket, *hello, error) {
 		return nil, nil, fmt.Errorf("handshake: the node at %s is %q", raw.RemoteAddr(), h.name)
 	}
 	return sock, h, nil
+}
+
+// exchangeHellos sends the hello of the node that dials, and reads the answer.
+func exchangeHellos(sock *socket, mine *hello) (*hello, error) {
+	if _, err := sock.Write(appendHello(nil, mine)); err != nil {
+		return nil, fmt.Errorf("handshake: %w", err)
+	}
+	h, err := readHello(sock)
+	switch {
+	case err == nil:
+		return h, nil
+	case sock.tls == nil && isHangUp(err):
+		return nil, fmt.Errorf("handshake: %w; the peer may require TLS", readableError(err))
+	}
+	return nil, fmt.Errorf("handshake: %w", readableError(err))
 }
 
 // limitHandshake makes the handshake on raw fail after a timeout, or when ctx ends. The

@@ -2,7 +2,7 @@
 // each node is the one that it claims to be.
 //
 //	node, err := tcp.Listen("node-a", ":7946", tcp.Config{
-//		TLS:     tlsConfig, // for example from an Authority
+//		TLS:     tlsConfig, // for example from LoadTLS
 //		Resolve: func(name string) (string, error) { return addresses[name], nil },
 //	})
 //	if err != nil {
@@ -16,8 +16,8 @@
 // # Certificates
 //
 // Each node needs a certificate that carries its name. An [Authority] issues them for tests
-// and small private clusters; any other authority will do, too. See [Config] for how to
-// replace certificates and authorities while nodes run.
+// and small private clusters; any other authority will do, too. [LoadTLS] reads them
+// from files, which can be replaced while the node runs.
 //
 // # Connections
 //

@@ -27,7 +27,7 @@ type hello struct {
 	newest, oldest byte
 
 	name      string        // of the sender
-	target    string        // the node that the sender wants to reach
+	target    string        // the node that the sender wants to reach; empty if it asks for the name
 	refused   string        // why the sender refuses the stream
 	conn      connID        // of the connection that the stream belongs to
 	large     bool          // the stream is for large bodies

@@ -195,6 +195,9 @@ func startTLS(ctx context.Context, raw net.Conn, user *tls.Config, dialled strin
 		s.tls = tls.Server(s.records, serverTLS(user))
 	}
 	if err := s.tls.HandshakeContext(ctx); err != nil {
+		if dialled != "" && isHangUp(err) {
+			return nil, fmt.Errorf("TLS handshake: %w; the peer may use Plaintext", err)
+		}
 		return nil, fmt.Errorf("TLS handshake: %w", err)
 	}
 	return s, nil

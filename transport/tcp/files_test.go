@@ -1,0 +1,126 @@
+package tcp_test
+
+import (
+	"bytes"
+	"crypto/tls"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/transport"
+	"github.com/parley-go/parley/transport/tcp"
+)
+
+func TestIdentifyReturnsTheName(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, c *cluster) {
+		a, b := c.listen("a", tcp.Config{}), c.listen("b", tcp.Config{})
+		for _, node := range []*tcp.Transport{a, b} {
+			name, err := a.Identify(t.Context(), node.Addr().String())
+			require.NoError(t, err)
+			require.Equal(t, node.Local(), name)
+		}
+		require.Zero(t, b.Stats().Refused)
+		require.Empty(t, b.Stats().Peers)
+
+		_, err := a.Identify(t.Context(), c.listen("a", tcp.Config{}).Addr().String())
+		require.ErrorContains(t, err, `another process has the name of this node, "a"`)
+		require.NoError(t, a.Close())
+		_, err = a.Identify(t.Context(), b.Addr().String())
+		require.ErrorIs(t, err, transport.ErrClosed)
+	})
+}
+
+func TestIdentifyTrustsOnlyTheCertificate(t *testing.T) {
+	c := newCluster(t, mutualTLS)
+	a := c.listen("a", tcp.Config{})
+	credentials, err := c.authority.Issue("x")
+	require.NoError(t, err)
+	misnamed, err := credentials.TLS()
+	require.NoError(t, err)
+	misnamed.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return &misnamed.Certificates[0], nil }
+	misnamed.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &misnamed.Certificates[0], nil }
+	plaintext := newCluster(t, plain).listen("b", tcp.Config{})
+	for reason, b := range map[string]*tcp.Transport{
+		`does not carry the node name "b"`: c.listen("b", tcp.Config{TLS: misnamed}),
+		"unknown authority":                newCluster(t, mutualTLS).listen("b", tcp.Config{}),
+		"may use Plaintext":                plaintext,
+	} {
+		_, err := a.Identify(t.Context(), b.Addr().String())
+		require.ErrorIs(t, err, transport.ErrUnreachable)
+		require.ErrorContains(t, err, reason)
+	}
+	_, err = plaintext.Identify(t.Context(), a.Addr().String())
+	require.ErrorContains(t, err, "TLS")
+}
+
+func TestAnEmptyAddressIsExplained(t *testing.T) {
+	a := newCluster(t, plain).listen("a", tcp.Config{Resolve: func(string) (string, error) { return "", nil }})
+	_, err := a.Call(t.Context(), "typo", "s", nil)
+	require.ErrorContains(t, err, `no address for node "typo"`)
+}
+
+func TestCertificateFilesCanBeReplaced(t *testing.T) {
+	for _, names := range [][]string{{"authority.crt", "node.crt", "node.key"}, {"ca.crt", "tls.crt", "tls.key"}} {
+		dir, old, next := t.TempDir(), newCluster(t, mutualTLS), newCluster(t, mutualTLS)
+		write := func(c *cluster, count int) {
+			credentials, err := c.authority.Issue("a")
+			require.NoError(t, err)
+			for i, content := range [][]byte{credentials.Authority, credentials.Certificate, credentials.Key}[:count] {
+				require.NoError(t, os.WriteFile(filepath.Join(dir, names[i]), content, 0o600))
+			}
+		}
+		write(old, 2)
+		_, err := tcp.LoadTLS(dir, nil)
+		require.ErrorIs(t, err, os.ErrNotExist)
+		require.ErrorContains(t, err, filepath.Join(dir, names[2]))
+
+		write(old, 3)
+		var log strings.Builder
+		config, err := tcp.LoadTLS(dir, slog.New(slog.NewTextHandler(&log, nil)))
+		require.NoError(t, err)
+		a := old.listen("a", tcp.Config{TLS: config})
+		connect := func(c *cluster) error {
+			b := c.listen("b", tcp.Config{})
+			_, in := b.Identify(t.Context(), a.Addr().String())
+			_, out := a.Identify(t.Context(), b.Addr().String())
+			require.Equal(t, in == nil, out == nil)
+			return in
+		}
+		write(next, 2) // the key does not fit yet
+		require.NoError(t, connect(old))
+		write(next, 3)
+		require.NoError(t, connect(next))
+		require.Error(t, connect(old))
+		require.NoError(t, a.Close())
+		require.Equal(t, 1, strings.Count(log.String(), "the old certificates stay in use"))
+	}
+}
+
+func TestPEMIsReadAsEditorsSaveIt(t *testing.T) {
+	first, second := newCluster(t, mutualTLS), newCluster(t, mutualTLS)
+	c, err := first.authority.Issue("a")
+	require.NoError(t, err)
+	other, key, err := second.authority.PEM()
+	require.NoError(t, err)
+	want, err := tcp.Credentials{Authority: slices.Concat(c.Authority, other), Certificate: c.Certificate, Key: c.Key}.TLS()
+	require.NoError(t, err)
+	for name, save := range map[string]func([]byte) []byte{
+		"BOM":         func(b []byte) []byte { return slices.Concat([]byte("\ufeff"), b) },
+		"CRLF":        func(b []byte) []byte { return bytes.ReplaceAll(b, []byte("\n"), []byte("\r\n")) },
+		"no line end": bytes.TrimSpace,
+		"UTF-16": func(b []byte) []byte {
+			return slices.Concat([]byte("\xff\xfe"), bytes.Join(bytes.Split(b, nil), []byte{0}), []byte{0})
+		},
+	} {
+		got, err := tcp.Credentials{Authority: slices.Concat(save(c.Authority), save(other)), Certificate: save(c.Certificate), Key: save(c.Key)}.TLS()
+		require.NoError(t, err, name)
+		require.True(t, want.RootCAs.Equal(got.RootCAs), name)
+		_, err = tcp.ParseAuthority(save(other), save(key))
+		require.NoError(t, err, name)
+	}
+}
