@@ -2,7 +2,6 @@ package gossip
 
 import (
 	"fmt"
-	"maps"
 	"net"
 	"strings"
 	"sync"
@@ -17,14 +16,20 @@ import (
 type Addresses struct {
 	seeds map[string]string
 
-	mu      sync.Mutex
-	cluster *Cluster // nil before Start; guarded by mu
+	mu         sync.Mutex
+	cluster    *Cluster          // nil before Start; guarded by mu
+	discovered map[string]string // by Config.Discover; guarded by mu
 }
 
 // NewAddresses returns Addresses that know the seeds. The map goes from names to
-// addresses, host:port for transport/tcp.
+// addresses, host:port for transport/tcp. White space around both is ignored. With
+// Config.Discover, the map may be nil.
 func NewAddresses(seeds map[string]string) *Addresses {
-	return &Addresses{seeds: maps.Clone(seeds)}
+	a := &Addresses{seeds: map[string]string{}}
+	for name, address := range seeds {
+		a.seeds[strings.TrimSpace(name)] = strings.TrimSpace(address)
+	}
+	return a
 }
 
 // Resolve returns the address of a node. It has the form that the Config of
@@ -33,13 +38,16 @@ func NewAddresses(seeds map[string]string) *Addresses {
 func (a *Addresses) Resolve(name string) (string, error) {
 	a.mu.Lock()
 	cluster := a.cluster
+	first, isSeed := a.discovered[name]
 	a.mu.Unlock()
 	var learned string
 	answers := false
 	if cluster != nil {
 		learned, answers = cluster.addressOf(name)
 	}
-	first, isSeed := a.seeds[name]
+	if !isSeed {
+		first, isSeed = a.seeds[name]
+	}
 	switch {
 	case learned != "" && (answers || !isSeed || rng.Uint64()%2 == 0):
 		return learned, nil
@@ -53,6 +61,12 @@ func (a *Addresses) setCluster(c *Cluster) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.cluster = c
+}
+
+func (a *Addresses) setDiscovered(addresses map[string]string) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.discovered = addresses
 }
 
 // canAdvertise reports whether other nodes may reach this one at an address. One without a

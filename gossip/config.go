@@ -2,11 +2,15 @@ package gossip
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 	"time"
 
+	"github.com/parley-go/parley/internal/jsonerror"
+	"github.com/parley-go/parley/internal/service"
 	"github.com/parley-go/parley/internal/validate"
 	"github.com/parley-go/parley/transport"
 )
@@ -44,6 +48,7 @@ type Config struct {
 	// all nodes the same list of two to five. Seeds may be down, may start later,
 	// and may include this node. A node that is the only seed, or has none, starts
 	// a cluster of its own. Without Seeds, it still contacts those of Addresses.
+	// White space around a name is ignored.
 	Seeds []string
 
 	// Addresses learns the addresses of all members. Give the same Addresses to
@@ -74,7 +79,7 @@ type Config struct {
 	ForgetAfter time.Duration
 
 	// Service is the name of the messages on Transport, so that several clusters
-	// can share it: default DefaultService.
+	// can share it: default DefaultService. Start fails if the name is in use.
 	Service string
 	// Logger gets what happens to members: Info, and Warn for failures. Default:
 	// none.
@@ -85,6 +90,13 @@ type Config struct {
 	// restart at once look like a new cluster for a few seconds. To rule that out, set
 	// it above the number of seeds.
 	MinMembers int
+
+	// Discover returns addresses of seeds whose names are not known in advance: see DNS. They may
+	// be down, and may include this node, which starts a cluster of its own if there is no other.
+	// The node calls Discover every few seconds while it is alone, has no quorum or has just lost
+	// a member, and otherwise once a minute. Discover must return when ctx ends. It needs Cluster,
+	// Addresses, and transport/tcp.
+	Discover func(ctx context.Context) (addresses []string, err error)
 }
 
 // Errors, to be matched with errors.Is.
@@ -92,7 +104,7 @@ var (
 	// ErrInvalid says that a Config, a key or a value is invalid.
 	ErrInvalid = errors.New("gossip: invalid")
 	// ErrClosed says that Close or Leave was called.
-	ErrClosed = errors.New("gossip: closed")
+	ErrClosed = jsonerror.New("gossip: closed")
 	// ErrNameTaken says that another node with the name of this one is running. This
 	// node has stopped taking part.
 	ErrNameTaken = errors.New("gossip: another node has the same name")
@@ -109,11 +121,23 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+	seeds := c.Seeds
+	c.Seeds = nil
+	for _, seed := range seeds {
+		c.Seeds = append(c.Seeds, strings.TrimSpace(seed))
+	}
 	check := validate.New(ErrInvalid, "Config")
 	check.Field(c.Transport != nil, "Transport", "nil", "set")
 	check.Field(len(c.Address) <= MaxAddress, "Address", fmt.Sprintf("%d bytes long", len(c.Address)), fmt.Sprintf("at most %d", MaxAddress))
 	check.Field(c.Addresses == nil || c.Address != "", "Address", "empty", "set if Addresses is")
 	check.Field(c.Addresses == nil || c.Addresses.canAdvertise(c.Address), "Address", fmt.Sprintf("%q", c.Address), "the IP address or name at which the other nodes reach this one, such as 127.0.0.1 on a single machine")
+	if c.Discover != nil {
+		_, identifies := service.Find[identifier](c.Transport)
+		check.Field(identifies, "Transport", fmt.Sprintf("a %T", c.Transport), "from transport/tcp if Discover is set")
+		check.Field(c.Cluster != "", "Cluster", "empty", "set if Discover is, because an address may belong to another cluster later")
+		check.Field(c.Addresses != nil, "Addresses", "nil", "set if Discover is")
+		check.Field(!lacksHost(c.Address), "Address", fmt.Sprintf("%q", c.Address), "an address with a host if Discover is set")
+	}
 	check.Field(c.MinMembers >= 0 && c.MinMembers <= MaxMembers, "MinMembers", c.MinMembers, fmt.Sprintf("from 0 to %d", MaxMembers))
 	for i, seed := range c.Seeds {
 		check.Field(transport.CheckName("node", seed) == nil, fmt.Sprintf("Seeds[%d]", i), fmt.Sprintf("%q", seed), fmt.Sprintf("1 to %d bytes long", transport.MaxName))

@@ -21,6 +21,8 @@ type core struct {
 	digest uint64  // of all entries with state alive
 	recent []*peer // whose entries changed lately, newest last
 
+	discovered []string // further seeds
+
 	probes               []*probe
 	indirectProbes       []indirectProbe
 	suspects             []*peer // every suspected peer, and maybe some that no longer are
@@ -65,6 +67,7 @@ type settings struct {
 	cluster       uint32
 	seeds         []string // without this node
 	optionalSeeds bool     // the node is ready without an answer of the seeds
+	discovers     bool     // there may be seeds that are not known yet
 	minMembers    int
 	started       int64
 	incarnation   uint64
@@ -74,6 +77,8 @@ type settings struct {
 	interval, replyTimeout, refuteTimeout, forgetAfter time.Duration
 	seed                                               uint64
 }
+
+func (s *settings) needsSeeds() bool { return len(s.seeds) > 0 && !s.optionalSeeds }
 
 // The other times of the protocol follow from the interval.
 func (s *settings) exchangeInterval() time.Duration { return s.interval / 5 }  // between exchanges while views differ
@@ -109,7 +114,7 @@ func newCore(s settings, now time.Duration) *core {
 		settings: s, random: rand.New(draw.NewStream(s.seed, s.name)),
 		peers: map[string]*peer{}, refused: map[string]noticeKind{},
 		now: now, wake: now, lastMessageAt: now, silentSince: now, nextContact: now, nextExchange: now,
-		ready: len(s.seeds) == 0 || s.optionalSeeds,
+		ready: !s.needsSeeds() && !s.discovers,
 	}
 	c.self = newPeer(s.name, now)
 	c.sorted = []*peer{c.self}

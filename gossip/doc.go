@@ -19,7 +19,8 @@
 // [Cluster.Members] lists the members at this moment, [Cluster.Set] changes a value
 // of this node on all nodes, and [Cluster.Leave] tells the others that this node stops on
 // purpose, so that they do not report a failure. With transport/tcp, nodes need addresses
-// as well as names: see [Addresses].
+// as well as names: see [Addresses]. [Config.Discover] finds the seeds by their addresses or by
+// one DNS name. [Cluster.Views] keeps a load balancer or a ring up to date.
 //
 // # How it works
 //
@@ -73,6 +74,7 @@
 //     [Cluster.HasQuorum] is true on the larger side only.
 //   - Most nodes were stopped at once without Leave: HasQuorum is false, because
 //     [Status].Size still counts them. Call [Cluster.ResetQuorum].
+//   - A failed member will not return: [Cluster.Forget] removes it from [Status].Failed.
 //
 // Observers follow Rapid (Suresh et al., USENIX ATC 2018), and refutation follows SWIM
 // (Das et al., DSN 2002). The program bench/gossip repeats the experiment of Lifeguard

@@ -2,10 +2,10 @@ package gossip_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log"
-	"slices"
 	"time"
 
 	"github.com/parley-go/parley/gossip"
@@ -13,99 +13,63 @@ import (
 	"github.com/parley-go/parley/transport/mem"
 )
 
-// Members of the cluster join a Raft group. A new node is a learner until it has caught up.
-// A voter that has failed stays one until another node can take its place, because a group
-// that shrinks by itself can lose its majority, or have two.
+// Gossip tells the nodes of a Raft group where the others are, and shows an operator who could join.
+// It must not change the voters: a group that removes failed members by itself shrinks in every
+// partition, and one that adds all members gets as many voters as there are processes.
 func Example_raft() {
 	network := mem.NewNetwork()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	nodes := map[string]*raft.Node{}
 
-	start := func(name string, voters ...string) (stop func()) {
+	// All nodes have the same configuration. Package server does this with TCP and a disk.
+	start := func(name string) (node *raft.Node, cluster *gossip.Cluster, stop func()) {
 		t, err := network.Join(name)
 		if err != nil {
 			log.Fatal(err)
 		}
-		node, err := raft.Start(raft.Config{
-			Transport: t, Storage: raft.NewMemoryStorage(), StateMachine: stateMachine{}, Voters: voters,
-			Heartbeat: 10 * time.Millisecond, Election: 100 * time.Millisecond,
+		cluster, err = gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a", "b"}, Interval: 50 * time.Millisecond})
+		if err != nil {
+			log.Fatal(err)
+		}
+		node, err = raft.Start(raft.Config{
+			Transport: t, Storage: raft.NewMemoryStorage(), StateMachine: stateMachine{},
+			Voters: []string{"a", "b", "c"}, JoinIfNotVoter: true,
+			Heartbeat: 50 * time.Millisecond, Election: 500 * time.Millisecond,
 		})
 		if err != nil {
 			log.Fatal(err)
 		}
-		cluster, err := gossip.Start(gossip.Config{
-			Transport: t, Seeds: []string{"a", "b"}, Interval: 50 * time.Millisecond,
-			Values: map[string]string{"raft": "joining"},
-		})
-		if err != nil {
-			log.Fatal(err)
-		}
-		go func() {
-			if node.Ready(ctx) == nil { // it has caught up
-				_ = cluster.Set("raft", "ready") // fails only if it is closed
-			}
-		}()
-		go manageVoters(ctx, cluster, node, 3)
-		nodes[name] = node
-		return func() { closeAll(cluster, node, t) }
+		return node, cluster, func() { closeAll(node, cluster, t) }
 	}
-	defer start("a", "a", "b", "c")()
-	defer start("b", "a", "b", "c")()
-	stopC := start("c", "a", "b", "c")
-	defer start("d")()
+	a, cluster, stop := start("a")
+	defer stop()
+	b, _, stop := start("b")
+	defer stop()
+	_, _, stopC := start("c")
+	_, _, stop = start("d") // is no voter, and waits
+	defer stop()
+	if err := errors.Join(a.Ready(ctx), b.Ready(ctx)); err != nil {
+		log.Fatal(err)
+	}
+	for members := range cluster.Views(ctx, "") {
+		if len(members) == 4 {
+			break
+		}
+	}
+	fmt.Println("members:", cluster.Status().Members, "voters:", a.Status().Membership.Voters)
 
-	waitForVoters := func(want ...string) (voters []string) {
-		for tick := time.Tick(10 * time.Millisecond); ctx.Err() == nil && !slices.Equal(voters, want); <-tick {
-			voters = slices.Sorted(slices.Values(nodes["a"].Status().Membership.Voters))
-		}
-		return voters
-	}
-	fmt.Println("voters", waitForVoters("a", "b", "c", "d"), "after d has caught up")
+	// The machine of c is lost, and an operator decides that d replaces it.
 	stopC()
-	fmt.Println("voters", waitForVoters("a", "b", "d"), "after c has failed")
+	if err := a.Remove(ctx, "c"); err != nil {
+		log.Fatal(err)
+	}
+	if err := a.AddVoter(ctx, "d"); err != nil { // returns when d has caught up and votes
+		log.Fatal(err)
+	}
+	fmt.Println("voters:", a.Status().Membership.Voters)
 	// Output:
-	// voters [a b c d] after d has caught up
-	// voters [a b d] after c has failed
-}
-
-// manageVoters runs on every node, and does something on the leader only. size is the
-// number of voters that the group should have at least.
-func manageVoters(ctx context.Context, cluster *gossip.Cluster, node *raft.Node, size int) {
-	if cluster.Ready(ctx) != nil {
-		return
-	}
-	for tick := time.Tick(50 * time.Millisecond); ctx.Err() == nil; <-tick {
-		status := node.Status()
-		now, next := status.Membership, nextMembership(cluster, status.Membership, size)
-		if status.Role != "leader" || slices.Equal(next.Voters, now.Voters) && slices.Equal(next.Learners, now.Learners) {
-			continue
-		}
-		if err := node.Reconfigure(ctx, next); err != nil {
-			log.Print(err) // the next tick tries again
-		}
-	}
-}
-
-func nextMembership(cluster *gossip.Cluster, now raft.Membership, size int) (next raft.Membership) {
-	next.Voters = slices.Clone(now.Voters)
-	present := map[string]bool{}
-	for member := range cluster.Members() {
-		present[member.Name] = true
-		switch {
-		case slices.Contains(now.Voters, member.Name):
-		case slices.Contains(now.Learners, member.Name) && member.Value("raft") == "ready":
-			next.Voters = append(next.Voters, member.Name)
-		case member.Value("raft") != "":
-			next.Learners = append(next.Learners, member.Name)
-		}
-	}
-	for _, voter := range now.Voters {
-		if !present[voter] && len(next.Voters) > size { // it has failed or left
-			next.Voters = slices.DeleteFunc(next.Voters, func(name string) bool { return name == voter })
-		}
-	}
-	return next
+	// members: 4 voters: [a b c]
+	// voters: [a b d]
 }
 
 // A stateMachine without state, for the example.

@@ -1,6 +1,7 @@
 package gossip_test
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -137,8 +138,37 @@ func startNodes(names ...string) (clusters map[string]*gossip.Cluster, stop func
 	return clusters, func(name string) { closeAll(clusters[name], nodes[name]) }
 }
 
-// The members are the backends of a load balancer.
-func ExampleCluster_Events() {
+// Seeds are given by their addresses, or by one DNS name such as "orders.internal:7946".
+func ExampleDNS() {
+	start := func(name, seeds string) (cluster *gossip.Cluster, address string, stop func()) {
+		addresses := gossip.NewAddresses(nil)
+		node, err := tcp.Listen(name, "127.0.0.1:0", tcp.Config{Plaintext: true, Resolve: addresses.Resolve})
+		if err != nil {
+			log.Fatal(err)
+		}
+		address = node.Addr().String()
+		cluster, err = gossip.Start(gossip.Config{
+			Transport: node, Cluster: "orders", Addresses: addresses, Address: address,
+			Discover: gossip.DNS(cmp.Or(seeds, address)),
+		})
+		if err != nil {
+			log.Fatal(err)
+		}
+		return cluster, address, func() { closeAll(cluster, node) }
+	}
+	_, seed, stop := start("orders-7f3a", "")
+	defer stop()
+	cluster, _, stop := start("orders-c210", seed)
+	defer stop()
+
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	fmt.Println(cluster.Ready(ctx), cluster.Status().Members)
+	// Output: <nil> 2
+}
+
+// The members that have an HTTP address are the backends of a load balancer.
+func ExampleCluster_Views() {
 	clusters, stop := startNodes("a", "b", "c")
 	defer stop("a")
 	defer stop("b")
@@ -149,37 +179,31 @@ func ExampleCluster_Events() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for event := range clusters["a"].Events(ctx) {
+	for members := range clusters["a"].Views(ctx, "http") {
 		var backends []lb.Backend
-		for member := range clusters["a"].Members() {
+		for _, member := range members {
 			backends = append(backends, lb.Backend{Name: member.Value("http"), Zone: member.Value("zone")})
 		}
 		if err := balancer.Set(backends...); err != nil { // those that stay keep their state
 			log.Print(err)
 		}
 
-		// The rest is for this example: c crashes once it has joined.
-		if event.Member.Name == "c" && event.Kind == gossip.Joined {
-			fmt.Println(len(backends), "backends")
-			stop("c")
-		}
-		if event.Kind == gossip.Failed {
+		// The rest is for this example: c crashes.
+		fmt.Println(len(backends), "backends")
+		if len(backends) < 3 {
 			break
 		}
-	}
-	for backend := range balancer.Backends() {
-		fmt.Println(backend.Name)
+		stop("c")
 	}
 	// Output:
 	// 3 backends
-	// 10.0.0.1:80
-	// 10.0.0.2:80
+	// 2 backends
 }
 
 // The members share a cache: each key has an owner, which every node finds without asking.
 // For a moment after a change two nodes may disagree. In a cache that costs a miss. Do not
 // place data that must not be lost in this way.
-func ExampleCluster_Members() {
+func ExampleCluster_Views_ring() {
 	clusters, stop := startNodes("a", "b", "c")
 	defer stop("a")
 	defer stop("b")
@@ -191,9 +215,9 @@ func ExampleCluster_Members() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	for range clusters["a"].Events(ctx) {
+	for members := range clusters["a"].Views(ctx, "") {
 		var nodes []ring.Node
-		for member := range clusters["a"].Members() {
+		for _, member := range members {
 			nodes = append(nodes, ring.Node{Name: member.Name, Zone: member.Value("zone")})
 		}
 		if err := owners.Set(nodes...); err != nil {

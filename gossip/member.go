@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"fmt"
 	"iter"
 	"maps"
 	"slices"
@@ -10,7 +11,7 @@ import (
 )
 
 // A Member is what a node knows about a member of its cluster. It does not change:
-// after an event there is a new one.
+// after an event there is a new one. Its JSON includes the values.
 type Member struct {
 	// Name is the name of the member's transport.
 	Name string
@@ -24,17 +25,24 @@ type Member struct {
 	Suspected bool
 
 	failed, left bool
-	values       map[string]string
+	memberValues
+}
+
+// memberValues puts the values into the JSON of a Member. A method MarshalJSON would be promoted
+// to a user's struct that embeds a Member, which would lose its other fields.
+type memberValues struct {
+	// SharedValues is only for encoders, and must not be changed.
+	SharedValues map[string]string `json:"Values,omitempty"`
 }
 
 // Value returns a value that the member has set, or "".
-func (m Member) Value(key string) string { return m.values[key] }
+func (m Member) Value(key string) string { return m.SharedValues[key] }
 
 // Values returns all values of the member, in the order of their keys.
 func (m Member) Values() iter.Seq2[string, string] {
 	return func(yield func(key, value string) bool) {
-		for _, key := range slices.Sorted(maps.Keys(m.values)) {
-			if !yield(key, m.values[key]) {
+		for _, key := range slices.Sorted(maps.Keys(m.SharedValues)) {
+			if !yield(key, m.SharedValues[key]) {
 				return
 			}
 		}
@@ -43,6 +51,11 @@ func (m Member) Values() iter.Seq2[string, string] {
 
 // isMember reports whether m is a member now.
 func (m *Member) isMember() bool { return !m.failed && !m.left }
+
+// sameAs reports whether two members say the same about themselves.
+func (m Member) sameAs(o Member) bool {
+	return m.Name == o.Name && m.Started.Equal(o.Started) && m.Address == o.Address && maps.Equal(m.SharedValues, o.SharedValues)
+}
 
 // An Event is a change in the cluster.
 type Event struct {
@@ -77,6 +90,18 @@ func (k EventKind) String() string {
 
 // MarshalText returns String, for JSON and the like.
 func (k EventKind) MarshalText() ([]byte, error) { return []byte(k.String()), nil }
+
+// UnmarshalText reads what MarshalText has written, in any letter case. The error matches
+// ErrInvalid.
+func (k *EventKind) UnmarshalText(text []byte) error {
+	for kind := Joined; kind <= Left; kind++ {
+		if strings.EqualFold(strings.TrimSpace(string(text)), kind.String()) {
+			*k = kind
+			return nil
+		}
+	}
+	return fmt.Errorf("%w: the kind of an event is %q: must be joined, suspected, refuted, updated, failed or left", ErrInvalid, text)
+}
 
 // changes returns the events that lead from one list of members to another. Both
 // are sorted by name.
@@ -136,7 +161,7 @@ func appendEvents(events []Event, before, after *Member) []Event {
 	case before.Suspected && !after.Suspected:
 		add(Refuted)
 	}
-	if !before.Started.Equal(after.Started) || before.Address != after.Address || !maps.Equal(before.values, after.values) {
+	if !before.sameAs(*after) {
 		add(Updated)
 	}
 	return events

@@ -21,7 +21,7 @@ func TestChanges(t *testing.T) {
 	left := with(func(m *Member) { m.left = true })
 	moved := with(func(m *Member) { m.Address = "elsewhere" })
 	restarted := with(func(m *Member) { m.Started = time.UnixMilli(5) })
-	changed := with(func(m *Member) { m.values = map[string]string{"zone": "eu"} })
+	changed := with(func(m *Member) { m.SharedValues = map[string]string{"zone": "eu"} })
 	for _, c := range []struct {
 		name          string
 		before, after *Member

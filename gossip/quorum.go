@@ -94,8 +94,15 @@ func (c *core) compareSize(p *peer, size int) {
 	}
 }
 
-// resetSize makes the present members the whole cluster.
-func (c *core) resetSize() { c.agreedSize, c.size.inherited = c.liveMembers(), true }
+// resetSize makes the present members the whole cluster. For an isolated node, that is only
+// the node itself.
+func (c *core) resetSize() {
+	if c.isolated {
+		c.dropMembers(func(*peer) bool { return true })
+		c.setIsolated(false)
+	}
+	c.agreedSize, c.size.inherited = c.liveMembers(), true
+}
 
 // hasQuorum reports whether this node sees a majority of the last agreed size.
 func (c *core) hasQuorum() bool {

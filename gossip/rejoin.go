@@ -29,11 +29,29 @@ func (c *core) contactMissing() {
 	}
 }
 
+// setDiscovered replaces the seeds that discovery has found, and pings those that are missing.
+func (c *core) setDiscovered(now time.Duration, names []string) {
+	c.advance(now)
+	c.discovered = names
+	if c.self.state != left && !c.nameTaken {
+		for _, p := range c.missingSeeds() {
+			c.ping(p)
+		}
+	}
+}
+
+// startAlone is called if discovery has found no address of another node.
+func (c *core) startAlone() {
+	if !c.needsSeeds() && c.liveMembers() == 1 {
+		c.markReady(1)
+	}
+}
+
 // hearsNothing reports whether no message has come for so long that the view may be outdated.
 func (c *core) hearsNothing() bool { return c.now-c.lastMessageAt >= c.contactInterval() }
 
 func (c *core) missingSeeds() (seeds []*peer) {
-	for _, name := range c.seeds {
+	for _, name := range slices.Concat(c.seeds, c.discovered) {
 		if p := c.peers[name]; p == nil {
 			seeds = append(seeds, newPeer(name, c.now))
 		} else if !p.isMember() || c.hearsNothing() {

@@ -187,16 +187,37 @@ func (c *core) forgetOldest() bool {
 // forgetAll starts anew from the seeds. A node that has heard nothing for so long does
 // not know which members the others have forgotten, and must not bring them back.
 func (c *core) forgetAll() {
+	c.dropMembers(func(*peer) bool { return true })
+	c.lastMessageAt = c.now
+	c.ready, c.agreedSize = !c.needsSeeds() && !c.discovers, 1
+}
+
+// dropMembers is like forget, and also removes members. It tells no other node.
+func (c *core) dropMembers(drop func(p *peer) bool) {
 	for _, p := range c.sorted {
-		if p != c.self && p.isMember() {
+		if p != c.self && p.isMember() && drop(p) {
 			c.digest -= p.hash()
 			p.state = left
 			c.moveOnRings(p, true)
 		}
 	}
-	c.forget(func(*peer) bool { return true })
-	c.lastMessageAt = c.now
-	c.ready, c.agreedSize = len(c.seeds) == 0 || c.optionalSeeds, 1
+	c.forget(drop)
+}
+
+// forgetFailed tells the other nodes that a failed member has left, and reports whether there is
+// one with this name. An isolated node keeps that to itself, because its members may be alive.
+func (c *core) forgetFailed(now time.Duration, name string) bool {
+	c.advance(now)
+	switch p := c.peers[name]; {
+	case p != nil && p.state == suspect && p.failed:
+		c.set(p, &entry{name: name, incarnation: p.incarnation, state: left})
+	case p != nil && p.isMember() && c.isolated:
+		c.dropMembers(func(other *peer) bool { return other == p })
+	default:
+		return false
+	}
+	c.schedule()
+	return true
 }
 
 // markChanged makes the next list of members show what is known about a peer now.
@@ -212,7 +233,7 @@ func (c *core) members() []*Member {
 	for i, p := range c.sorted {
 		if p.public == nil {
 			p.public = &Member{
-				Name: p.name, Address: p.address, Started: time.UnixMilli(p.started), values: p.values,
+				Name: p.name, Address: p.address, Started: time.UnixMilli(p.started), memberValues: memberValues{p.values},
 				Suspected: p.state == suspect && !p.failed,
 				failed:    p.state == suspect && p.failed,
 				left:      p.state == left,

@@ -1,0 +1,196 @@
+package gossip
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/internal/draw"
+	"github.com/parley-go/parley/internal/service"
+)
+
+// DNS returns a value for Config.Discover. Each address has the form host:port, and an argument may
+// be a list of them with commas. A host is an IP address, or a DNS name that stands for all its
+// records, such as a headless service of Kubernetes. Names are looked up anew at each call.
+//
+// If an address is malformed, the function returns ErrInvalid, and so does Cluster.Ready. Otherwise
+// it returns an error only if no name can be looked up.
+func DNS(addresses ...string) func(context.Context) ([]string, error) {
+	list := strings.Fields(strings.ReplaceAll(strings.Join(addresses, ","), ",", " "))
+	return func(ctx context.Context) (found []string, err error) {
+		if err := checkAddresses(list); err != nil {
+			return nil, err
+		}
+		records, errs := make([][]string, len(list)), make([]error, len(list))
+		var lookups sync.WaitGroup
+		for i, address := range list {
+			lookups.Go(func() { records[i], errs[i] = lookUp(ctx, address) })
+		}
+		lookups.Wait()
+		if !slices.Contains(errs, nil) {
+			return nil, errors.Join(errs...)
+		}
+		return slices.Concat(records...), nil
+	}
+}
+
+func checkAddresses(list []string) error {
+	if len(list) == 0 {
+		return fmt.Errorf("%w: there is no address of a seed", ErrInvalid)
+	}
+	for _, address := range list {
+		host, port, err := net.SplitHostPort(address)
+		number, _ := strconv.Atoi(port)
+		if err != nil || host == "" || strings.ContainsAny(host, "=/") || number < 1 || number > 65535 {
+			return fmt.Errorf("%w: the address of a seed is %q: must be host:port, such as 10.0.0.1:7946", ErrInvalid, address)
+		}
+	}
+	return nil
+}
+
+// lookUp returns the addresses of all records. If that fails it returns the address itself, so that a
+// seed whose name does not exist yet still counts as one.
+func lookUp(ctx context.Context, address string) ([]string, error) {
+	host, port, _ := net.SplitHostPort(address) // see checkAddresses
+	records, err := net.DefaultResolver.LookupHost(ctx, host)
+	if err != nil {
+		return []string{address}, err
+	}
+	for i, ip := range records {
+		records[i] = net.JoinHostPort(ip, port)
+	}
+	return records, nil
+}
+
+// An identifier is a transport that can ask an address for the name of its node.
+type identifier interface {
+	Identify(ctx context.Context, addr string) (name string, err error)
+}
+
+const (
+	// maxIdentified is the number of addresses that one round of discovery tries.
+	maxIdentified = 3
+
+	// The times of discovery, in intervals. The pause between two rounds doubles up to a limit.
+	discoverTimeout      = 10
+	maxPauseWhileMissing = 5
+	maxPause             = 60
+)
+
+// A discovery finds seeds with Config.Discover. It goes on after the node has joined, so that
+// groups of nodes that have started separately become one cluster.
+type discovery struct {
+	cluster *Cluster
+	random  *rand.Rand
+	problem string // of the last round, so that it is logged once
+}
+
+func (c *Cluster) runDiscovery() {
+	d := discovery{cluster: c, random: rand.New(draw.NewStream(c.core.seed, "discovery"))}
+	ticker := time.NewTicker(c.config.Interval)
+	defer ticker.Stop()
+	for pause := 1; ; pause = min(2*pause, maxPause) {
+		d.report(d.round())
+		for waited, members := 0, c.Status().Members; waited < pause; waited++ {
+			select {
+			case <-ticker.C:
+			case <-c.ctx.Done():
+				return
+			}
+			before := members
+			if members = c.Status().Members; members < before {
+				pause = 1 // a seed that restarts may know no other node
+			} else if d.missesCluster() {
+				pause = min(pause, maxPauseWhileMissing)
+			}
+		}
+	}
+}
+
+// missesCluster reports whether most of the cluster may be at addresses that this node does not know.
+func (d *discovery) missesCluster() bool {
+	c := d.cluster
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.err() == nil && (c.core.liveMembers() == 1 || c.core.hearsNothing() || !c.core.hasQuorum())
+}
+
+// round asks some addresses for their names, and makes these nodes seeds. It returns an error if
+// none has answered.
+func (d *discovery) round() error {
+	c := d.cluster
+	ctx, cancel := context.WithTimeout(c.ctx, max(discoverTimeout*c.config.Interval, 5*time.Second))
+	defer cancel()
+	addresses, err := c.config.Discover(ctx)
+	if err != nil {
+		return err
+	}
+	if len(addresses) == 0 {
+		return errors.New("no address was returned by Config.Discover")
+	}
+	addresses = d.withoutMembers(addresses)
+	tried := addresses[:min(len(addresses), maxIdentified)]
+	names, errs := make([]string, len(tried)), make([]error, len(tried))
+	node, _ := service.Find[identifier](c.config.Transport) // Start has checked it
+	var calls sync.WaitGroup
+	for i, address := range tried {
+		calls.Go(func() { names[i], errs[i] = node.Identify(ctx, address) })
+	}
+	calls.Wait()
+	found := map[string]string{}
+	for i, name := range names {
+		if errs[i] == nil && name != c.config.Transport.Local() {
+			found[name] = tried[i]
+		}
+	}
+	err = errors.Join(errs...)
+	switch {
+	case len(found) > 0:
+		c.config.Addresses.setDiscovered(found)
+		c.useCore(func(now time.Duration) { c.core.setDiscovered(now, slices.Sorted(maps.Keys(found))) })
+		return nil
+	case err == nil && len(tried) == len(addresses):
+		c.useCore(func(time.Duration) { c.core.startAlone() })
+	}
+	return err
+}
+
+// withoutMembers returns the addresses at which no member is known, in random order. That of this
+// node is left out as well.
+func (d *discovery) withoutMembers(addresses []string) []string {
+	c := d.cluster
+	known := map[string]bool{c.config.Address: true}
+	if !d.missesCluster() {
+		for m := range c.Members() {
+			known[m.Address] = !m.Suspected
+		}
+	}
+	addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
+	addresses = slices.DeleteFunc(addresses, func(address string) bool { return known[address] })
+	d.random.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
+	return addresses
+}
+
+// report keeps the result of a round for Ready. An error matters only while members are missing.
+func (d *discovery) report(err error) {
+	c := d.cluster
+	if c.ctx.Err() != nil {
+		return
+	}
+	c.useCore(func(time.Duration) { c.discoverErr, c.core.changed = err, c.core.changed || err != nil })
+	if err == nil || !d.missesCluster() {
+		d.problem = ""
+	} else if d.problem != err.Error() {
+		d.problem = err.Error()
+		c.config.Logger.LogAttrs(c.ctx, slog.LevelWarn, "gossip: no seed was found", slog.Any("error", err))
+	}
+}

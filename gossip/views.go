@@ -1,0 +1,53 @@
+package gossip
+
+import (
+	"context"
+	"iter"
+	"slices"
+)
+
+// Views returns the members that have a value for the key, sorted by name: first the present ones
+// once the node is Ready, and then the whole list after each change. With an empty key it returns
+// all members. Use it to set the backends of a load balancer, or the nodes of a ring.
+//
+// A slow reader gets one list for many changes. A suspicion is no change, and Member.Suspected is
+// always false. While the node is isolated, the last list stays, because the problem is probably
+// its own; in a cluster of two that includes the crash of the other member. The loop ends like
+// that of Events. It may keep and change each list.
+func (c *Cluster) Views(ctx context.Context, key string) iter.Seq[[]Member] {
+	return func(yield func([]Member) bool) {
+		if c.Ready(ctx) != nil {
+			return
+		}
+		var last []Member
+		for first := true; ; first = false {
+			c.mu.Lock()
+			members, changed, err := c.core.members(), c.changed, c.err()
+			usable := first || !c.core.isolated && c.core.isReady()
+			c.mu.Unlock()
+			if err != nil || ctx.Err() != nil {
+				return
+			}
+			if view := viewOf(members, key); first || usable && !slices.EqualFunc(last, view, Member.sameAs) {
+				if last = view; !yield(slices.Clone(view)) {
+					return
+				}
+			}
+			select {
+			case <-changed:
+			case <-c.ctx.Done():
+			case <-ctx.Done():
+			}
+		}
+	}
+}
+
+func viewOf(members []*Member, key string) (view []Member) {
+	for _, m := range members {
+		if m.isMember() && (key == "" || m.Value(key) != "") {
+			view = append(view, *m)
+			view[len(view)-1].Suspected = false
+		}
+	}
+	return view
+}
