@@ -1,0 +1,204 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/validate"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/lease"
+	"github.com/parley-go/parley/transport/tcp"
+)
+
+// ErrInvalid is wrapped by the error of Start for an invalid Config.
+var ErrInvalid = errors.New("server: invalid")
+
+// A Config configures a Server. Cluster, Dir, Voters, Seeds, Certificates and Raft.StateMachine are
+// required.
+type Config struct {
+	// Cluster is the name of the service, the same on all nodes.
+	Cluster string
+	// Name is the name of this node. It must stay the same when the node restarts. The default is
+	// the host name.
+	Name string
+	// Listen is the address for connections from other nodes. The default is ":7946".
+	Listen string
+	// Advertise is the address at which other nodes reach this one. The default is Listen if that
+	// has a host. Otherwise it has the IP address with which this machine reaches a seed, or its
+	// only one.
+	Advertise string
+	// Seeds are addresses of some or all nodes, in the form host:port. A DNS name stands for all its
+	// records. A cluster with a single voter needs none on that node.
+	Seeds []string
+	// Voters are the names of the first voters, the same on all nodes. Once Dir has data, they are
+	// ignored. Remove them if the cluster has grown from a single voter, because that node would
+	// start a second cluster after the loss of its disk. A node without Voters waits to be added.
+	Voters []string
+	// Dir is the directory for the data of this node. The logs of the two groups are in Dir/state
+	// and Dir/lease.
+	Dir string
+	// Certificates is a directory for tcp.LoadTLS, or one that has such a directory for each name.
+	Certificates string
+	// Plaintext replaces Certificates. Any process that can connect can then change the state.
+	Plaintext bool
+	// DrainDelay is the time for which a server that stops still accepts HTTP requests, after
+	// /readyz has begun to fail. Give load balancers enough time to notice. The default is 0.
+	DrainDelay time.Duration
+
+	// Raft configures the group "state". Leave Group, Transport, Storage and Voters empty.
+	Raft raft.Config
+	// Lease configures the group "lease". Leave Storage and Voters empty.
+	Lease lease.Config
+	// Values are what other nodes see in gossip.Member.Value.
+	Values map[string]string
+	// Logger is for all parts. The default is slog.Default().
+	Logger *slog.Logger
+}
+
+const defaultListen = ":7946"
+
+// RegisterFlags defines a flag for each field from Cluster to DrainDelay, such as -seeds and
+// -drain-delay. The present values are their defaults. Lists are separated by commas.
+func (c *Config) RegisterFlags(f *flag.FlagSet) {
+	f.StringVar(&c.Cluster, "cluster", c.Cluster, "`name` of the cluster")
+	f.StringVar(&c.Name, "name", c.Name, "`name` of this node (default: the host name)")
+	f.StringVar(&c.Listen, "listen", cmp.Or(c.Listen, defaultListen), "`address` for connections from other nodes")
+	f.StringVar(&c.Advertise, "advertise", c.Advertise, "`address` at which other nodes reach this one (default: that of this machine)")
+	f.Var((*listFlag)(&c.Seeds), "seeds", "`addresses` of nodes, with commas; a DNS name stands for all its records")
+	f.Var((*listFlag)(&c.Voters), "voters", "`names` of the first voters, with commas; other nodes wait to be added")
+	f.StringVar(&c.Dir, "dir", c.Dir, "`directory` for the data of this node")
+	f.StringVar(&c.Certificates, "certificates", c.Certificates, "`directory` from \"parley certs\", or a Kubernetes secret")
+	f.BoolVar(&c.Plaintext, "plaintext", c.Plaintext, "use no TLS between the nodes")
+	f.DurationVar(&c.DrainDelay, "drain-delay", c.DrainDelay, "`time` between the failure of /readyz and the stop, such as 5s")
+}
+
+type listFlag []string
+
+func (l *listFlag) String() string { return strings.Join(*l, ",") }
+
+func (l *listFlag) Set(text string) error {
+	*l = strings.Fields(strings.ReplaceAll(text, ",", " "))
+	return nil
+}
+
+func (c Config) withDefaults() (Config, error) {
+	if c.Name = strings.TrimSpace(c.Name); c.Name == "" {
+		var err error
+		if c.Name, err = os.Hostname(); err != nil {
+			return c, fmt.Errorf("%w: Config.Name is empty, and the host name is unknown: %w", ErrInvalid, err)
+		}
+	}
+	c.Listen, c.Logger = cmp.Or(strings.TrimSpace(c.Listen), defaultListen), cmp.Or(c.Logger, slog.Default())
+	c.Advertise = strings.TrimSpace(c.Advertise)
+	alone := len(c.Voters) == 1 && c.Voters[0] == c.Name
+	check := validate.New(ErrInvalid, "Config")
+	check.Field(c.Cluster != "", "Cluster", "empty", "the name of the service (flag -cluster)")
+	check.Field(c.Dir != "", "Dir", "empty", "a directory for the data (flag -dir)")
+	check.Field(len(c.Seeds) > 0 || alone, "Seeds", "empty", "set unless this node is the only voter (flags -seeds and -voters)")
+	check.Field(c.Certificates != "" || c.Plaintext, "Certificates", "empty", "set unless Plaintext is (flags -certificates and -plaintext)")
+	check.Field(c.Certificates == "" || !c.Plaintext, "Plaintext", true, "false if Certificates is set")
+	check.Field(c.DrainDelay >= 0, "DrainDelay", c.DrainDelay, "at least 0")
+	check.Field(isAddress(c.Listen), "Listen", fmt.Sprintf("%q", c.Listen), "host:port or :port (flag -listen)")
+	check.Field(c.Advertise == "" || isAddress(c.Advertise), "Advertise", fmt.Sprintf("%q", c.Advertise), "host:port (flag -advertise)")
+	check.Field(c.Raft.StateMachine != nil, "Raft.StateMachine", "nil", "set")
+	check.Field(c.Raft.Group == "" && c.Raft.Transport == nil && c.Raft.Storage == nil && c.Raft.Voters == nil,
+		"Raft", "set in part", "without Group, Transport, Storage and Voters")
+	check.Field(c.Lease.Storage == nil && c.Lease.Voters == nil, "Lease", "set in part", "without Storage and Voters")
+	return c, errors.Join(check.Err(), c.checkSeeds())
+}
+
+func isAddress(address string) bool {
+	_, _, err := net.SplitHostPort(address)
+	return err == nil
+}
+
+// checkSeeds checks the form of the seeds. The context has ended, so that no name is looked up.
+func (c *Config) checkSeeds() error {
+	ctx, cancel := context.WithCancel(context.Background())
+	cancel()
+	if _, err := gossip.DNS(c.Seeds...)(ctx); len(c.Seeds) > 0 && errors.Is(err, gossip.ErrInvalid) {
+		return fmt.Errorf("%w: Config.Seeds: %w", ErrInvalid, err)
+	}
+	return nil
+}
+
+// election returns the longer election timeout of the two groups.
+func (c *Config) election() time.Duration {
+	return max(raft.DefaultElection, c.Raft.Election, 5*c.Raft.Heartbeat, c.Lease.TTL/10)
+}
+
+// listen starts the transport.
+func (c *Config) listen(addresses *gossip.Addresses) (t *tcp.Transport, err error) {
+	config := tcp.Config{Plaintext: c.Plaintext, Resolve: addresses.Resolve, Logger: c.Logger}
+	if dir := c.Certificates; dir != "" {
+		if info, err := os.Stat(filepath.Join(dir, c.Name)); err == nil && info.IsDir() {
+			dir = filepath.Join(dir, c.Name)
+		}
+		if config.TLS, err = tcp.LoadTLS(dir, c.Logger); err != nil {
+			return nil, fmt.Errorf("server: the certificates of node %q: %w", c.Name, err)
+		}
+	}
+	return tcp.Listen(c.Name, c.Listen, config)
+}
+
+// advertised returns Config.Advertise or its default, for a node that listens at addr.
+func (c *Config) advertised(addr *net.TCPAddr) (string, error) {
+	if c.Advertise != "" || !addr.IP.IsUnspecified() {
+		return cmp.Or(c.Advertise, addr.String()), nil
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	defer cancel()
+	seeds, _ := gossip.DNS(c.Seeds...)(ctx) // the names may not exist before the nodes run
+	routes := sourceAddresses(ctx, seeds)
+	ips := routable(routes)
+	switch {
+	case len(ips) > 0:
+		ips = ips[:1]
+	case len(routes) > 0 && len(routes) == len(seeds): // all nodes are on this machine
+		ips = routes[:1]
+	default:
+		ips = routable(interfaceAddresses())
+	}
+	if len(ips) != 1 {
+		return "", fmt.Errorf("%w: Config.Advertise is empty: must be set (flag -advertise), because this machine has the addresses %v", ErrInvalid, ips)
+	}
+	return (&net.TCPAddr{IP: ips[0], Port: addr.Port}).String(), nil
+}
+
+// sourceAddresses returns the IP addresses from which this machine would reach the seeds. It sends
+// them nothing.
+func sourceAddresses(ctx context.Context, seeds []string) (ips []net.IP) {
+	for _, seed := range seeds {
+		if conn, err := new(net.Dialer).DialContext(ctx, "udp", seed); err == nil {
+			ips = append(ips, conn.LocalAddr().(*net.UDPAddr).IP)
+			_ = conn.Close()
+		}
+	}
+	return ips
+}
+
+func interfaceAddresses() (ips []net.IP) {
+	addrs, _ := net.InterfaceAddrs() // without them, the caller asks for Config.Advertise
+	for _, addr := range addrs {
+		if network, ok := addr.(*net.IPNet); ok {
+			ips = append(ips, network.IP)
+		}
+	}
+	return ips
+}
+
+// routable returns the addresses that other machines can reach.
+func routable(ips []net.IP) []net.IP {
+	return slices.DeleteFunc(slices.Clone(ips), func(ip net.IP) bool { return !ip.IsGlobalUnicast() })
+}

@@ -1,0 +1,24 @@
+package server
+
+import (
+	"net"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestTheAdvertisedAddressHasAHost(t *testing.T) {
+	everywhere := &net.TCPAddr{IP: net.IPv6unspecified, Port: 7946}
+	got, err := (&Config{Seeds: []string{"127.0.0.1:7001"}}).advertised(everywhere)
+	require.NoError(t, err)
+	require.Equal(t, "127.0.0.1:7946", got)
+	got, err = (&Config{Advertise: "a.internal:1"}).advertised(everywhere)
+	require.NoError(t, err)
+	require.Equal(t, "a.internal:1", got)
+
+	var ips []net.IP
+	for _, text := range []string{"127.0.0.1", "::1", "fe80::1", "10.0.0.7"} {
+		ips = append(ips, net.ParseIP(text))
+	}
+	require.Equal(t, ips[3:], routable(ips))
+}

@@ -1,0 +1,33 @@
+// Package server starts and stops the parts that a replicated service needs, in the right order:
+// connections with mutual TLS, discovery of the other nodes, a Raft group with its log on disk,
+// leases, and health probes.
+//
+//	config := server.Config{Cluster: "orders", Raft: raft.Config{StateMachine: orders}}
+//	config.RegisterFlags(flag.CommandLine)
+//	flag.Parse()
+//	s, err := server.Start(config)
+//	...
+//	s.Serve(":8080", mux) // also answers /healthz and /readyz
+//	s.Go(func(ctx context.Context) error { return s.Leases.Every(ctx, "report", time.Hour, report) })
+//	return s.Run(ctx) // until ctx ends, for example with SIGTERM
+//
+// All nodes get the same flags, except for their names:
+//
+//	orders -name a -voters a,b,c -seeds orders.internal:7946 -dir /var/lib/orders -certificates /etc/orders
+//
+// Change the state with [Server.Propose]. Read it from your state machine, after a call of Barrier
+// on [Server].Node if the data must not be old. The fields of a Server are the ordinary types of the
+// other packages, so further protocols can use the same transport. For another combination, start
+// the parts yourself.
+//
+// # What to know
+//
+// The first start needs 3 of 3, or 4 of 5 voters. Afterwards any majority is enough.
+//
+// A node that is not among the voters waits, and is not ready, until an operator adds it. There are
+// two Raft groups, "state" and "lease", so add it to both. No node is added or removed by itself.
+//
+// /readyz fails while the node has not caught up, has no majority, or is stopping, and says why.
+// /healthz succeeds as long as the server runs. If the disk or the state machine fails, Run returns
+// the cause, so that the process can end.
+package server

@@ -1,0 +1,75 @@
+package server_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log"
+	"log/slog"
+	"os"
+	"strconv"
+	"sync/atomic"
+	"time"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/lease"
+	"github.com/parley-go/parley/server"
+)
+
+// A counter is a state machine that counts its commands.
+type counter struct{ n atomic.Int64 }
+
+func (c *counter) Apply(commands []raft.Command) error {
+	for i := range commands {
+		commands[i].Result = strconv.AppendInt(nil, c.n.Add(1), 10)
+	}
+	return nil
+}
+
+func (c *counter) Snapshot() (write func(io.Writer) error, err error) {
+	n := c.n.Load()
+	return func(w io.Writer) error { _, err := fmt.Fprint(w, n); return err }, nil
+}
+
+func (c *counter) Restore(r io.Reader) error {
+	var n int64
+	_, err := fmt.Fscan(r, &n)
+	c.n.Store(n)
+	return err
+}
+
+// A cluster of one node, with a periodic job that changes the state.
+func Example() {
+	dir, err := os.MkdirTemp("", "counter")
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer os.RemoveAll(dir)
+	ctx, stop := context.WithCancel(context.Background()) // in a service: signal.NotifyContext
+	defer stop()
+
+	var s *server.Server
+	s, err = server.Start(server.Config{
+		Cluster: "counter", Name: "a", Voters: []string{"a"}, Dir: dir, Listen: "127.0.0.1:0",
+		Plaintext: true, // for this example; otherwise Certificates
+		Raft:      raft.Config{StateMachine: &counter{}},
+		Logger:    slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	s.Serve("127.0.0.1:0", nil) // only /healthz and /readyz
+	s.Go(func(ctx context.Context) error {
+		return s.Leases.Every(ctx, "count", 24*time.Hour, func(ctx context.Context, _ time.Time, _ lease.Token) error {
+			defer stop() // for this example
+			count, err := s.Propose(ctx, nil)
+			fmt.Printf("%s %v\n", count, err)
+			return err
+		})
+	})
+	fmt.Println(s.Run(ctx))
+	// Output:
+	// 1 <nil>
+	// <nil>
+}
