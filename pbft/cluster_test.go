@@ -8,7 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
+	"maps"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -150,7 +151,7 @@ func simulate(t *testing.T, s setup, test func(c *cluster)) {
 	sim.Run(t, s.network, func(w *sim.World) {
 		c := &cluster{World: w, Assertions: require.New(w.T()), setup: s, group: groupOf(max(4, s.members))}
 		c.nodes, c.disks = map[string]*Node{}, map[string]*raft.MemoryStorage{}
-		c.names = strings.Split("abcdefg", "")[:len(c.group.Members)]
+		c.names = slices.Sorted(maps.Keys(c.group.Members))
 		defer func() {
 			for _, n := range c.nodes {
 				n.Close()

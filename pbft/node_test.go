@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"os"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -88,6 +89,23 @@ func TestCrashedPrimaryCostsOneTimeout(t *testing.T) {
 		c.propose(10, "x")
 		c.InDelta(1, time.Since(start).Seconds(), 0.2)
 		c.EqualValues(1, c.nodes["c"].Stats().ViewChanges)
+	})
+}
+
+func TestLargestGroupWorksWithoutTenMembers(t *testing.T) {
+	if os.Getenv("SIM_SEEDS") == "" {
+		t.Skip("takes seconds; needs SIM_SEEDS")
+	}
+	simulate(t, setup{members: core.MaxMembers, checkpoints: 3}, func(c *cluster) {
+		c.propose(3, "x")
+		c.replaceDisk("z")
+		c.ready("z")
+		c.crash(c.names[:3]...)
+		c.crash(c.names[10:17]...)
+		start := time.Now()
+		c.propose(1, "y")
+		c.InDelta(1+2+4, time.Since(start).Seconds(), 0.5)
+		c.expect("xxxy")
 	})
 }
 
