@@ -3,7 +3,6 @@ package main
 import (
 	"crypto/tls"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"io/fs"
@@ -11,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/parley-go/parley/examples/internal/cli"
 	"github.com/parley-go/parley/transport/tcp"
 )
 
@@ -21,24 +21,23 @@ const (
 	keyFile         = "node.key"
 )
 
+const certifyHelp = `kv certify -dir FOLDER NAME... creates a folder FOLDER/NAME for each node, for kv serve -certs.
+To add a node later, use the same FOLDER. Keep FOLDER/authority.key secret: anyone with it can impersonate any node.`
+
 // certify creates the certificates of all nodes of a cluster.
 func certify(args []string, stdout, stderr io.Writer) error {
-	flags := flag.NewFlagSet("certify", flag.ContinueOnError)
+	flags := cli.NewFlags("kv certify", certifyHelp, stderr)
 	dir := flags.String("dir", "", "`folder` for the certificates; certify creates it if necessary")
-	flags.Usage = func() {
-		fmt.Fprint(flags.Output(), "kv certify -dir FOLDER NAME... creates a folder FOLDER/NAME for each node, for kv serve -certs.\n"+
-			"To add a node later, use the same FOLDER. Keep FOLDER/authority.key secret: anyone with it can impersonate any node.\n")
-		flags.PrintDefaults()
-	}
-	if err := parseFlags(flags, args, stderr); err != nil {
+	arguments, err := cli.Parse(flags, args)
+	if err != nil {
 		return err
 	}
-	if *dir == "" || flags.NArg() == 0 {
-		return usageError{errors.New("certify needs -dir FOLDER, and after it the names of the nodes")}
+	if *dir == "" || len(arguments) == 0 {
+		return cli.Usagef("certify needs -dir FOLDER and the names of the nodes")
 	}
-	names, err := parseNames(strings.ReplaceAll(strings.Join(flags.Args(), ","), ",,", ",")) // also "a, b" without quotes
+	names, err := parseNames(strings.Join(arguments, ","))
 	if err != nil {
-		return usageError{err}
+		return cli.Usagef("%w", err)
 	}
 	if err := createCertificates(*dir, names); err != nil {
 		return err
@@ -50,31 +49,38 @@ func certify(args []string, stdout, stderr io.Writer) error {
 // createCertificates creates a folder with a certificate for each node. It does not
 // overwrite files.
 func createCertificates(dir string, nodes []string) error {
+	for _, node := range nodes {
+		if !filepath.IsLocal(node) || filepath.Base(node) != node {
+			return fmt.Errorf("node name %q cannot be the name of a folder", node)
+		}
+	}
 	authority, err := openAuthority(dir)
 	if err != nil {
 		return err
 	}
 	for _, node := range nodes {
-		if !filepath.IsLocal(node) || filepath.Base(node) != node {
-			return fmt.Errorf("node name %q cannot be the name of a folder", node)
-		}
-		c, err := authority.Issue(node)
-		if err != nil {
+		if err := createCertificate(authority, node, filepath.Join(dir, node)); err != nil {
 			return fmt.Errorf("certificate of node %q: %w", node, err)
-		}
-		folder := filepath.Join(dir, node)
-		if err := os.MkdirAll(folder, 0o700); err != nil {
-			return err
-		}
-		if err := errors.Join(
-			writeNewFile(filepath.Join(folder, authorityFile), c.Authority),
-			writeNewFile(filepath.Join(folder, certificateFile), c.Certificate),
-			writeNewFile(filepath.Join(folder, keyFile), c.Key),
-		); err != nil {
-			return err
 		}
 	}
 	return nil
+}
+
+func createCertificate(authority *tcp.Authority, node, folder string) error {
+	c, err := authority.Issue(node)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(folder, 0o700); err != nil {
+		return err
+	}
+	if err := writeNewFile(filepath.Join(folder, authorityFile), c.Authority); err != nil {
+		return err
+	}
+	if err := writeNewFile(filepath.Join(folder, certificateFile), c.Certificate); err != nil {
+		return err
+	}
+	return writeNewFile(filepath.Join(folder, keyFile), c.Key)
 }
 
 // openAuthority returns the authority that is saved in dir. It creates one if there is none.
@@ -95,7 +101,13 @@ func openAuthority(dir string) (*tcp.Authority, error) {
 	if err != nil {
 		return nil, err
 	}
-	return authority, errors.Join(os.MkdirAll(dir, 0o700), writeNewFile(keyPath, key), writeNewFile(certificatePath, certificate))
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return nil, err
+	}
+	if err := writeNewFile(keyPath, key); err != nil {
+		return nil, err
+	}
+	return authority, writeNewFile(certificatePath, certificate)
 }
 
 // writeNewFile writes a file that only its owner can read. It fails if the file exists.

@@ -3,13 +3,14 @@ package main
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
 	"time"
 
 	"github.com/gomodule/redigo/redis"
+
+	"github.com/parley-go/parley/examples/internal/cli"
 )
 
 // demoTimeout is much longer than the demo needs.
@@ -18,26 +19,20 @@ const demoTimeout = time.Minute
 // demo starts three servers and runs the demo of one mode. It returns an error if data is
 // lost.
 func demo(ctx context.Context, args []string, stdout, stderr io.Writer) (err error) {
-	flags := flag.NewFlagSet("demo", flag.ContinueOnError)
-	mode := flags.String("mode", modeAP, "`mode` of the servers, ap or cp: see kv serve -h")
+	flags := cli.NewFlags("kv demo", "kv demo starts three servers, causes failures while clients write, and checks that no data is lost.", stderr)
+	mode := modeAP
+	flags.Var((*cli.Keyword)(&mode), "mode", "`mode` of the servers, ap or cp: see kv serve -h")
 	historyPath := flags.String("history", "", "-mode cp: `file` for the calls that were checked, each as a line of JSON")
-	flags.Usage = func() {
-		fmt.Fprintln(flags.Output(), "kv demo starts three servers, causes failures while clients write, and checks that no data is lost.")
-		flags.PrintDefaults()
-	}
-	if err := parseFlags(flags, args, stderr); err != nil {
+	if err := cli.ParseFlags(flags, args); err != nil {
 		return err
 	}
-	if flags.NArg() > 0 {
-		return usageError{fmt.Errorf("demo takes no argument %q", flags.Arg(0))}
-	}
-	if *mode != modeAP && *mode != modeCP {
-		return usageError{fmt.Errorf("-mode is %q, it must be ap or cp", *mode)}
+	if mode != modeAP && mode != modeCP {
+		return cli.Usagef("-mode is %q, it must be ap or cp", mode)
 	}
 	history := io.Discard
 	if *historyPath != "" {
-		if *mode != modeCP {
-			return usageError{errors.New("-history goes with -mode cp")}
+		if mode != modeCP {
+			return cli.Usagef("-history goes with -mode cp")
 		}
 		var file *os.File
 		if file, err = os.OpenFile(*historyPath, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600); err != nil {
@@ -52,7 +47,7 @@ func demo(ctx context.Context, args []string, stdout, stderr io.Writer) (err err
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	servers, err := newProcesses(dir, *mode, "a", "b", "c", "d")
+	servers, err := newProcesses(dir, mode, "a", "b", "c", "d")
 	if err != nil {
 		return err
 	}
@@ -66,7 +61,7 @@ func demo(ctx context.Context, args []string, stdout, stderr io.Writer) (err err
 	defer cancel()
 	began := time.Now()
 	d := &demoRun{out: stdout, servers: servers[:3]}
-	if *mode == modeCP {
+	if mode == modeCP {
 		err = d.runRaft(ctx, history)
 	} else {
 		err = d.runQuorum(ctx, servers[3])
@@ -83,7 +78,7 @@ func demo(ctx context.Context, args []string, stdout, stderr io.Writer) (err err
 // A demoRun prints what the demo does.
 type demoRun struct {
 	out     io.Writer
-	servers []*process
+	servers []*demoServer
 	steps   int
 }
 
@@ -113,7 +108,7 @@ func (d *demoRun) startAll(ctx context.Context) error {
 
 func (d *demoRun) printServers() {
 	for _, server := range d.servers {
-		d.print("server %s, process %d, for Redis clients: %s", server.name, server.cmd.Process.Pid, server.address)
+		d.print("server %s, process %d, for Redis clients: %s", server.name, server.running.ID(), server.address)
 	}
 }
 
@@ -121,7 +116,7 @@ func (d *demoRun) printServers() {
 // fails, and then the next one.
 type demoClient struct {
 	id      int // in the history
-	servers []*process
+	servers []*demoServer
 	current int
 	conn    redis.Conn
 }

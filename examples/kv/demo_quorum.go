@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	_ "embed"
-	"errors"
 	"fmt"
 	"os"
 	"strconv"
@@ -37,11 +36,11 @@ func sonnetLines() (lines []line) {
 // A quorumDemo is the demo of -mode ap. Each step is a method.
 type quorumDemo struct {
 	*demoRun
-	a, b, c, d *process
+	a, b, c, d *demoServer
 	writers    *writers
 }
 
-func (d *demoRun) runQuorum(ctx context.Context, fourth *process) error {
+func (d *demoRun) runQuorum(ctx context.Context, fourth *demoServer) error {
 	q := &quorumDemo{d, d.servers[0], d.servers[1], d.servers[2], fourth, &writers{lines: sonnetLines()}}
 	d.step("Three servers start. They know only the address of a, and find each other by gossip.")
 	if err := d.startAll(ctx); err != nil {
@@ -69,7 +68,13 @@ func (d *demoRun) runQuorum(ctx context.Context, fourth *process) error {
 func (q *quorumDemo) loseDisk(ctx context.Context) error {
 	q.step("c is killed and loses its disk. The clients continue. c starts again.")
 	q.c.kill()
-	if err := errors.Join(os.RemoveAll(q.c.dataDir), q.writers.waitProgress(ctx), q.c.start()); err != nil {
+	if err := os.RemoveAll(q.c.dataDir); err != nil {
+		return err
+	}
+	if err := q.writers.waitProgress(ctx); err != nil {
+		return err
+	}
+	if err := q.c.start(); err != nil {
 		return err
 	}
 	info, err := q.c.waitReady(ctx)
@@ -104,9 +109,9 @@ func (q *quorumDemo) removeNode(ctx context.Context) error {
 	return q.changeNodes(ctx, "REMOVE", q.b, q.a, q.c, q.d)
 }
 
-func (q *quorumDemo) changeNodes(ctx context.Context, verb string, node *process, after ...*process) error {
+func (q *quorumDemo) changeNodes(ctx context.Context, verb string, node *demoServer, after ...*demoServer) error {
 	began := time.Now()
-	operator := &demoClient{servers: []*process{q.a}}
+	operator := &demoClient{servers: []*demoServer{q.a}}
 	defer operator.close()
 	nodes, err := operator.repeat(ctx, "NODES", verb, node.name)
 	if err != nil {
@@ -131,10 +136,13 @@ func (q *quorumDemo) cutNetwork(ctx context.Context) error {
 	if _, err := session.Do("GET", first.key); err != nil {
 		return err
 	}
-	_, errA := q.a.do("CUT", "d")
-	_, errC := q.c.do("CUT", "d")
-	_, errD := q.d.do("CUT", "a", "c")
-	if err := errors.Join(errA, errC, errD); err != nil {
+	if _, err := q.a.do("CUT", "d"); err != nil {
+		return err
+	}
+	if _, err := q.c.do("CUT", "d"); err != nil {
+		return err
+	}
+	if _, err := q.d.do("CUT", "a", "c"); err != nil {
 		return err
 	}
 	for _, args := range [][]any{{"GET", first.key}, {"SET", first.key, first.text}} {
@@ -174,7 +182,7 @@ func (q *quorumDemo) repair(ctx context.Context) error {
 func (q *quorumDemo) readAll(ctx context.Context) error {
 	q.step("a is killed, so every server of the beginning has lost its data or is gone.")
 	q.a.kill()
-	client := &demoClient{servers: []*process{q.d}}
+	client := &demoClient{servers: []*demoServer{q.d}}
 	defer client.close()
 	total := q.writers.stop()
 	for i := range total {
@@ -214,7 +222,7 @@ func (w *writers) line(i int) line {
 	return line{fmt.Sprintf("copy:%d:%s", i/len(w.lines), l.key), l.text}
 }
 
-func (w *writers) start(ctx context.Context, servers ...*process) {
+func (w *writers) start(ctx context.Context, servers ...*demoServer) {
 	for n := range 3 {
 		w.running.Go(func() {
 			client := &demoClient{servers: servers, current: n}

@@ -60,7 +60,7 @@ func (d *demoRun) runRaft(ctx context.Context, history io.Writer) (err error) {
 	stopClients()
 	d.print("%d INCR were acknowledged. %d failed when a server was killed. These may be done or not.", len(c.seen), c.failed)
 	for _, server := range d.servers {
-		client := &demoClient{servers: []*process{server}}
+		client := &demoClient{servers: []*demoServer{server}}
 		total, err := c.send(client, "GET")
 		client.close()
 		if err != nil {
@@ -75,7 +75,7 @@ func (d *demoRun) runRaft(ctx context.Context, history io.Writer) (err error) {
 }
 
 // waitLeader returns the leader as soon as there is one.
-func (d *demoRun) waitLeader(ctx context.Context) (*process, error) {
+func (d *demoRun) waitLeader(ctx context.Context) (*demoServer, error) {
 	for ctx.Err() == nil {
 		for _, server := range d.servers {
 			info, err := redis.String(server.do("INFO", "consensus"))
@@ -122,7 +122,7 @@ type counter struct {
 }
 
 // startClients starts clients that increment the key until stop is called or ctx ends.
-func (c *counter) startClients(ctx context.Context, servers []*process, clients int) (stop func()) {
+func (c *counter) startClients(ctx context.Context, servers []*demoServer, clients int) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
 	for n := range clients {

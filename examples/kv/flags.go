@@ -11,26 +11,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/parley-go/parley/examples/internal/cli"
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/transport"
 )
-
-// parseFlags parses the flags of a command. It prints the help if the user asks for it, and
-// returns mistakes as a usageError.
-func parseFlags(flags *flag.FlagSet, args []string, stderr io.Writer) error {
-	flags.SetOutput(io.Discard)
-	err := flags.Parse(args)
-	switch {
-	case err == nil:
-		return nil
-	case errors.Is(err, flag.ErrHelp):
-		flags.SetOutput(stderr)
-		flags.Usage()
-		return err
-	default:
-		return usageError{fmt.Errorf("%w: see kv %s -h", err, flags.Name())}
-	}
-}
 
 // Values of -mode and -reads.
 const (
@@ -65,9 +49,16 @@ type serveConfig struct {
 }
 
 func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
-	var c serveConfig
 	defaults := defaultServerConfig()
-	flags := flag.NewFlagSet("serve", flag.ContinueOnError)
+	c := serveConfig{
+		mode:      modeAP,
+		reads:     readsIndex,
+		raft:      raftConfig{heartbeat: 100 * time.Millisecond, election: time.Second},
+		timeout:   defaults.commandTimeout,
+		drain:     defaults.drainTimeout,
+		keepAlive: 2 * time.Second,
+	}
+	flags := cli.NewFlags("kv serve", "kv serve runs one server of a cluster.", stderr)
 	flags.StringVar(&c.name, "name", "", "`name` of this node")
 	flags.StringVar(&c.listen, "listen", "127.0.0.1:6379", "`address` for Redis clients; port 0 chooses a free port")
 	flags.StringVar(&c.address, "address", "", "`host:port` at which the other nodes reach this one")
@@ -80,28 +71,26 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 	flags.Var(&c.peers, "peers", "all `nodes` with fixed addresses, instead of -address, -seeds and -nodes: a=host:port,b=host:port,c=host:port")
 	flags.StringVar(&c.certs, "certs", "", "`folder` with the certificate of this node, from kv certify")
 	flags.BoolVar(&c.insecure, "insecure", false, "use no TLS between nodes, instead of -certs: anyone on the network can then read and change all data")
-	flags.StringVar(&c.mode, "mode", modeAP, "`mode` ap uses quorums, without a leader; mode cp uses Raft;\n"+
+	flags.Var((*cli.Keyword)(&c.mode), "mode", "`mode` ap uses quorums, without a leader; mode cp uses Raft;\n"+
 		"must be the same on all nodes")
 	flags.IntVar(&c.replicas, "replicas", 3, "-mode ap: `number` of nodes that store each key; must be the same on all nodes")
 	flags.StringVar(&c.dir, "data", "", "`folder` for the data of this node; without it, -mode ap keeps the data in memory")
 	flags.BoolVar(&c.restored, "restored", false, "-mode ap: the data is from a backup, so the node copies what it lacks before it counts")
-	flags.StringVar(&c.reads, "reads", readsIndex, "-mode cp: `method` index: a majority confirms the leader for every read; method lease is faster,\n"+
+	flags.Var((*cli.Keyword)(&c.reads), "reads", "-mode cp: `method` index: a majority confirms the leader for every read; method lease is faster,\n"+
 		"but relies on clocks that run at the same speed; must be the same on all nodes")
-	durationFlag(flags, &c.raft.heartbeat, "heartbeat", 100*time.Millisecond, "-mode cp: `time` between two heartbeats of the leader; must be the same on all nodes")
-	durationFlag(flags, &c.raft.election, "election", time.Second, "-mode cp: `time` without a heartbeat until the nodes elect a new leader; must be the same on all nodes")
+	flags.Var((*cli.Duration)(&c.raft.heartbeat), "heartbeat", "-mode cp: `time` between two heartbeats of the leader; must be the same on all nodes")
+	flags.Var((*cli.Duration)(&c.raft.election), "election", "-mode cp: `time` without a heartbeat until the nodes elect a new leader; must be the same on all nodes")
 	flags.IntVar(&c.raft.snapshot, "snapshot", 100_000, "-mode cp: `number` of log entries between two snapshots")
 	flags.IntVar(&c.clients, "clients", defaults.maxClients, "largest `number` of clients")
-	durationFlag(flags, &c.timeout, "timeout", defaults.commandTimeout, "`time` limit of a command")
-	durationFlag(flags, &c.drain, "drain", defaults.drainTimeout, "`time` for which connected clients are still served after SIGTERM")
-	durationFlag(flags, &c.keepAlive, "keepalive", 2*time.Second, "`time` without a message until the connection to another node is closed")
+	flags.Var((*cli.Duration)(&c.timeout), "timeout", "`time` limit of a command")
+	flags.Var((*cli.Duration)(&c.drain), "drain", "`time` for which connected clients are still served after SIGTERM")
+	flags.Var((*cli.Duration)(&c.keepAlive), "keepalive", "`time` without a message until the connection to another node is closed")
 	flags.BoolVar(&c.debug, "debug", false, "allow the command CUT NODE..., with which the demo cuts the network")
 	flags.BoolVar(&c.exitWithStdin, "with-stdin", false, "stop when standard input is closed, so that no server outlives the program that started it")
-	if err := parseFlags(flags, args, stderr); err != nil {
+	if err := cli.ParseFlags(flags, args); err != nil {
 		return c, err
 	}
-	if flags.NArg() > 0 {
-		return c, usageError{fmt.Errorf("serve takes no argument %q", flags.Arg(0))}
-	}
+	c.name, c.address, c.listen = strings.TrimSpace(c.name), strings.TrimSpace(c.address), strings.TrimSpace(c.listen)
 	c.address = cmp.Or(c.address, c.peers.address(c.name))
 	if len(c.seeds) == 0 {
 		c.seeds = c.peers
@@ -110,7 +99,7 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 		c.nodes = c.peers.names()
 	}
 	if err := c.validate(flags); err != nil {
-		return c, usageError{err}
+		return c, cli.Usagef("%w", err)
 	}
 	return c, nil
 }
@@ -181,19 +170,29 @@ func (c serveConfig) validateNodes() error {
 		return fmt.Errorf("-address is %q, it must be a host:port that the other nodes can reach", c.address)
 	case !slices.Contains(c.nodes, c.name) && slices.ContainsFunc(c.nodes, func(n string) bool { return strings.EqualFold(n, c.name) }):
 		return fmt.Errorf("-nodes is %q and -name is %q: upper and lower case must match", strings.Join(c.nodes, ","), c.name)
+	case !slices.Contains(c.nodes, c.name) && slices.Contains(cli.List(c.nodes...), c.name):
+		return fmt.Errorf("-nodes is %q: put commas between the names", strings.Join(c.nodes, ","))
 	case c.mode == modeCP && !slices.Contains(c.nodes, c.name):
 		return fmt.Errorf("with -mode cp, -nodes must contain -name, %q", c.name)
 	}
 	return nil
 }
 
-// parseNames returns the sorted names of a list such as "a, b, c".
-func parseNames(list string) (names []string, err error) {
-	for name := range strings.SplitSeq(list, ",") {
-		switch name = strings.TrimSpace(name); {
-		case name == "":
-			return nil, errors.New("a name is empty: write the names as a,b,c")
-		case slices.Contains(names, name):
+// splitAtCommas returns the items of a list such as "a, b, c,". An item may contain spaces.
+func splitAtCommas(list string) (items []string) {
+	for item := range strings.SplitSeq(list, ",") {
+		if item = strings.TrimSpace(item); item != "" {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
+// parseNames returns the sorted names of a list.
+func parseNames(list string) ([]string, error) {
+	var names []string
+	for _, name := range splitAtCommas(list) {
+		if slices.Contains(names, name) {
 			return nil, fmt.Errorf("node %q is named twice", name)
 		}
 		if err := transport.CheckName("node", name); err != nil {
@@ -201,19 +200,11 @@ func parseNames(list string) (names []string, err error) {
 		}
 		names = append(names, name)
 	}
+	if len(names) == 0 {
+		return nil, errors.New("the list has no names: write them as a,b,c")
+	}
 	slices.Sort(names)
 	return names, nil
-}
-
-// durationFlag is like flags.DurationVar, with an error that shows how to write a time.
-func durationFlag(flags *flag.FlagSet, d *time.Duration, name string, value time.Duration, usage string) {
-	*d = value
-	flags.Func(name, fmt.Sprintf("%s (default %v)", usage, value), func(text string) (err error) {
-		if *d, err = time.ParseDuration(text); err != nil {
-			return errors.New("write a number with a unit, such as 5s or 200ms")
-		}
-		return nil
-	})
 }
 
 // A peerList is the value of -seeds or -peers.
@@ -233,7 +224,7 @@ func (p *peerList) String() string {
 // Set implements flag.Value.
 func (p *peerList) Set(s string) error {
 	var list peerList
-	for entry := range strings.SplitSeq(s, ",") {
+	for _, entry := range splitAtCommas(s) {
 		name, address, ok := strings.Cut(entry, "=")
 		name, address = strings.TrimSpace(name), strings.TrimSpace(address)
 		if !ok {

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -9,9 +10,15 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/examples/internal/cli"
 )
 
 const somePeers = "a=127.0.0.1:7001,b=127.0.0.1:7002,c=[::1]:7003"
+
+func exitStatus(t *testing.T, args []string, stdout, stderr io.Writer) int {
+	return cli.Report(stderr, "kv", run(t.Context(), args, strings.NewReader(""), stdout, stderr))
+}
 
 func TestServeFlags(t *testing.T) {
 	c, err := parseServeFlags([]string{"-name", "b", "-peers", somePeers, "-certs", "dir", "-replicas", "2", "-timeout", "500ms"}, nil)
@@ -64,12 +71,11 @@ func TestWrongArguments(t *testing.T) {
 		{"serve -name a -insecure -mode cp -data x -reads stale -peers " + somePeers, `-reads is "stale", it must be index or lease`},
 		{"serve -name a -insecure -mode cp -data x -heartbeat 200ms -election 300ms -peers " + somePeers, "-election is 300 ms, it must be from 400 to 60000"},
 		{"serve -name a -insecure -mode cp -data x -snapshot 0 -peers " + somePeers, "-snapshot is 0, it must be from 1 to"},
-		{"serve -nodes a,b,", "a name is empty"},
+		{"serve -nodes ,", "the list has no names"},
 		{"serve -nodes a,b,a", `"a" is named twice`},
 		{"serve -name a -insecure -nodes A,B,C -peers " + somePeers, "upper and lower case must match"},
 		{"serve -timeout 5", "such as 5s"},
 		{"serve -name a -insecure -restored -peers " + somePeers, "-restored needs -data"},
-		{"certify a b -dir x", "and after it the names"},
 		{"demo -history x", "-history goes with -mode cp"},
 		{"serve -nmae a", "see kv serve -h"},
 		{"serve -name a -insecure -peers " + somePeers + " more", `takes no argument "more"`},
@@ -79,8 +85,8 @@ func TestWrongArguments(t *testing.T) {
 		{"demo -mode fast", `-mode is "fast", it must be ap or cp`},
 	} {
 		var out, errs bytes.Buffer
-		status := run(t.Context(), strings.Fields(c.args), strings.NewReader(""), &out, &errs)
-		require.Equal(t, exitUsage, status, c.args)
+		status := exitStatus(t, strings.Fields(c.args), &out, &errs)
+		require.Equal(t, cli.ExitUsage, status, c.args)
 		require.Contains(t, errs.String(), c.want, c.args)
 		require.Empty(t, out.String(), c.args)
 	}
@@ -89,7 +95,7 @@ func TestWrongArguments(t *testing.T) {
 func TestHelp(t *testing.T) {
 	for _, args := range []string{"help", "-h", "serve -h", "certify -h", "demo -h"} {
 		var out, errs bytes.Buffer
-		require.Equal(t, exitOK, run(t.Context(), strings.Fields(args), strings.NewReader(""), &out, &errs), args)
+		require.Equal(t, cli.ExitOK, exitStatus(t, strings.Fields(args), &out, &errs), args)
 		require.Contains(t, out.String()+errs.String(), "kv", args)
 	}
 }
@@ -97,7 +103,7 @@ func TestHelp(t *testing.T) {
 func TestCertify(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "certs")
 	var out, errs bytes.Buffer
-	require.Equal(t, exitOK, run(t.Context(), []string{"certify", "-dir", dir, "a", "b"}, nil, &out, &errs), errs.String())
+	require.Equal(t, cli.ExitOK, exitStatus(t, []string{"certify", "-dir", dir, "a", "b"}, &out, &errs), errs.String())
 	for _, name := range []string{"a", "b"} {
 		config, err := loadTLS(filepath.Join(dir, name))
 		require.NoError(t, err)
@@ -114,27 +120,37 @@ func TestCertify(t *testing.T) {
 	require.NotContains(t, string(authority), "PRIVATE KEY")
 
 	// A node that is added later has the same authority.
-	require.Equal(t, exitOK, run(t.Context(), []string{"certify", "-dir", dir, "c"}, nil, &out, &errs), errs.String())
+	require.Equal(t, cli.ExitOK, exitStatus(t, []string{"certify", "-dir", dir, "c"}, &out, &errs), errs.String())
 	later, err := os.ReadFile(filepath.Join(dir, "c", authorityFile))
 	require.NoError(t, err)
 	require.Equal(t, authority, later)
 
-	require.Equal(t, exitFailed, run(t.Context(), []string{"certify", "-dir", dir, "a"}, nil, &out, &errs), "certify does not overwrite files")
-	require.Equal(t, exitFailed, run(t.Context(), []string{"certify", "-dir", dir, "../x"}, nil, &out, &errs))
+	require.Equal(t, cli.ExitFailed, exitStatus(t, []string{"certify", "-dir", dir, "a"}, &out, &errs), "certify does not overwrite files")
+	require.Equal(t, cli.ExitFailed, exitStatus(t, []string{"certify", "-dir", dir, "../x"}, &out, &errs))
 	_, err = loadTLS(t.TempDir())
 	require.ErrorIs(t, err, os.ErrNotExist)
 	require.ErrorContains(t, err, "kv certify")
 }
 
-func TestListsOfNamesMayHaveSpacesAndCommas(t *testing.T) {
-	c, err := parseServeFlags([]string{"-name", "b", "-insecure", "-address", "h:2", "-seeds", "a = h:1", "-nodes", "a, b, c"}, nil)
+func TestTypedFlagsEqualCleanOnes(t *testing.T) {
+	clean, err := parseServeFlags(strings.Fields("-name b -insecure -address h:2 -seeds a=h:1,c=h:3 -nodes a,b,c -mode cp -data x -reads lease -timeout 3s"), nil)
 	require.NoError(t, err)
-	require.Equal(t, []string{"a", "b", "c"}, c.nodes)
-	require.Equal(t, peerList{{"a", "h:1"}}, c.seeds)
+	for _, args := range [][]string{
+		{"-name", "b ", "-address", " h:2", "-seeds", "a = h:1, c=h:3,", "-nodes", "a, b, c,\r\n", "-mode", "CP", "-reads", "Lease", "-timeout", "3 s"},
+		strings.Fields("--name=b -address h:2 -seeds a=h:1, c=h:3 -nodes c, b, a, -mode cp -reads lease -timeout 3S"),
+	} {
+		typed, err := parseServeFlags(append(args, "-insecure", "-data", "x"), nil)
+		require.NoError(t, err)
+		require.Equal(t, clean, typed)
+	}
+	_, err = parseServeFlags([]string{"-name", "b", "-insecure", "-address", "h:2", "-seeds", "a=h:1", "-nodes", "a b c"}, nil)
+	require.ErrorContains(t, err, "put commas between the names")
+}
 
+func TestCertifyTakesListsAndFlagsAfterThem(t *testing.T) {
 	dir := t.TempDir()
-	require.NoError(t, certify([]string{"-dir", dir, "a,b,", "c"}, new(bytes.Buffer), nil))
-	for _, name := range c.nodes {
+	require.NoError(t, certify([]string{"a,b,", "c", "-dir", dir}, io.Discard, nil))
+	for _, name := range []string{"a", "b", "c"} {
 		require.FileExists(t, filepath.Join(dir, name, keyFile))
 	}
 }

@@ -8,13 +8,11 @@ package main
 
 import (
 	"context"
-	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"os"
-	"os/signal"
-	"syscall"
+
+	"github.com/parley-go/parley/examples/internal/cli"
 )
 
 const version = "0.1.0"
@@ -29,51 +27,26 @@ const usage = `kv is a replicated key-value store for Redis clients.
 kv COMMAND -h shows the flags of a command.
 `
 
-// The exit status of the program.
-const (
-	exitOK     = 0
-	exitFailed = 1
-	exitUsage  = 2 // wrong arguments
-)
-
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	status := run(ctx, os.Args[1:], os.Stdin, os.Stdout, os.Stderr)
-	stop()
-	os.Exit(status)
+	cli.Main("kv", func(ctx context.Context, args []string) error {
+		return run(ctx, args, os.Stdin, os.Stdout, os.Stderr)
+	})
 }
 
-// A usageError reports wrong arguments of the program.
-type usageError struct{ error }
-
-func (e usageError) Unwrap() error { return e.error }
-
-func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) (status int) {
-	name := ""
-	if len(args) > 0 {
-		name, args = args[0], args[1:]
-	}
-	var err error
-	switch name {
+func run(ctx context.Context, args []string, stdin io.Reader, stdout, stderr io.Writer) error {
+	switch command, args := cli.Command(args); command {
 	case "serve":
-		err = serve(ctx, args, stdin, stderr)
+		return serve(ctx, args, stdin, stderr)
 	case "certify":
-		err = certify(args, stdout, stderr)
+		return certify(args, stdout, stderr)
 	case "demo":
-		err = demo(ctx, args, stdout, stderr)
-	case "help", "-h", "-help", "--help":
-		fmt.Fprint(stdout, usage)
+		return demo(ctx, args, stdout, stderr)
+	case "help":
+		_, err := fmt.Fprint(stdout, usage)
+		return err
 	case "":
-		err = usageError{errors.New("the command is missing: try kv demo, or kv help")}
+		return cli.Usagef("the command is missing: try kv demo, or kv help")
 	default:
-		err = usageError{fmt.Errorf("there is no command %q: see kv help", name)}
+		return cli.Usagef("there is no command %q: see kv help", command)
 	}
-	if err == nil || errors.Is(err, flag.ErrHelp) {
-		return exitOK
-	}
-	fmt.Fprintf(stderr, "kv: %v\n", err)
-	if errors.As(err, new(usageError)) {
-		return exitUsage
-	}
-	return exitFailed
 }

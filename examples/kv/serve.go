@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/parley-go/parley/examples/internal/process"
 	"github.com/parley-go/parley/gossip"
 	"github.com/parley-go/parley/transport/tcp"
 )
@@ -20,13 +21,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer
 		return err
 	}
 	if c.exitWithStdin {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithCancel(ctx)
-		defer cancel()
-		go func() { // ends with the process at the latest
-			_, _ = io.Copy(io.Discard, stdin)
-			cancel()
-		}()
+		ctx = process.UntilEOF(ctx, stdin)
 	}
 	log := slog.New(slog.NewTextHandler(stderr, nil))
 	if err := checkDataMode(c.dir, c.mode, log); err != nil {
