@@ -16,13 +16,10 @@
 package main
 
 import (
-	"errors"
-	"fmt"
-	"io"
-	"os"
 	"slices"
 	"time"
 
+	"github.com/parley-go/parley/examples/internal/cli"
 	"github.com/parley-go/parley/lb"
 )
 
@@ -36,16 +33,6 @@ type phase struct {
 	err      error
 }
 
-func phases() []phase {
-	return []phase{
-		{"works", 20 * time.Second, 10 * time.Millisecond, nil},
-		{"is slow", 20 * time.Second, 100 * time.Millisecond, nil},
-		{"fails immediately", 20 * time.Second, time.Millisecond, errors.New("internal error")},
-		{"does not answer", 20 * time.Second, time.Second, errors.New("timeout")},
-		{"works again", 100 * time.Second, 10 * time.Millisecond, nil},
-	}
-}
-
 // A result is what one client measured in one phase.
 type result struct {
 	faultyShare float64 // share of the calls that went to the faulty server
@@ -53,45 +40,9 @@ type result struct {
 	p99         time.Duration
 }
 
-func main() {
-	if err := run(os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "balance:", err)
-		os.Exit(1)
-	}
-}
+const help = `balance shows how load balancing policies handle a slow or failing server. It takes no arguments.`
 
-func run(out io.Writer) error {
-	configs := []lb.Config{
-		{Policy: lb.RoundRobin{}, DisableEjection: true, DisableSlowStart: true},
-		{Policy: lb.LeastConnections{}, DisableEjection: true, DisableSlowStart: true},
-		{}, // latency-aware
-	}
-	var results [][]result
-	for _, config := range configs {
-		r, err := simulate(config)
-		if err != nil {
-			return err
-		}
-		results = append(results, r)
-	}
-	for i, p := range phases() {
-		fmt.Fprintf(out, "%s %s:\n", faulty, p.name)
-		for j, policy := range []string{"round-robin", "least-connections", "latency-aware"} {
-			r := results[j][i]
-			fmt.Fprintf(out, "  %-18s sends it %4.1f%% of the calls; %4.1f%% fail; p99 latency %v\n", policy, 100*r.faultyShare, 100*r.failed, r.p99)
-		}
-	}
-	for i, r := range results[2] {
-		if r.failed > 0.005 || r.p99 > 10*time.Millisecond {
-			return fmt.Errorf("latency-aware: callers notice that %s %s", faulty, phases()[i].name)
-		}
-	}
-	if last := results[2][4]; last.faultyShare < 0.05 {
-		return fmt.Errorf("latency-aware: %s has recovered and gets only %.1f%% of the calls", faulty, 100*last.faultyShare)
-	}
-	fmt.Fprintln(out, "OK: with latency-aware, callers never notice the problem.")
-	return nil
-}
+func main() { cli.MainWithoutArguments("balance", help, run) }
 
 // A call is in flight until its end.
 type call struct {

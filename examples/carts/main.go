@@ -14,16 +14,12 @@ package main
 
 import (
 	"context"
-	"errors"
-	"fmt"
-	"io"
-	"os"
 	"slices"
-	"time"
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
-	"github.com/parley-go/parley/transport/mem"
+	"github.com/parley-go/parley/examples/internal/cli"
+	"github.com/parley-go/parley/transport"
 )
 
 const cartName = "family"
@@ -35,89 +31,25 @@ type device struct {
 	carts *replicate.Store[cart]
 }
 
-func main() {
-	if err := run(os.Stdout); err != nil {
-		fmt.Fprintln(os.Stderr, "carts:", err)
-		os.Exit(1)
-	}
+const help = `carts shows how three devices change one shopping cart offline, and agree later. It takes no arguments.`
+
+func main() { cli.MainWithoutArguments("carts", help, run) }
+
+// startDevice starts a device that reaches the others through t.
+func startDevice(t transport.Transport) (device, error) {
+	carts, err := replicate.Start(crdt.NewORSet[string], replicate.Config{Transport: t, Service: "carts"})
+	return device{t.Local(), carts}, err
 }
 
-func run(out io.Writer) (err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	defer cancel()
-	network := mem.NewNetwork()
-	var devices []device
-	for _, name := range []string{"ann", "ben", "kitchen"} {
-		t, joinErr := network.Join(name) // between machines: tcp.Listen
-		if joinErr != nil {
-			return joinErr
-		}
-		defer func() { err = errors.Join(err, t.Close()) }()
-		carts, startErr := replicate.Start(crdt.NewORSet[string], replicate.Config{Transport: t, Service: "carts"})
-		if startErr != nil {
-			return startErr
-		}
-		defer func() { err = errors.Join(err, carts.Close()) }()
-		devices = append(devices, device{name, carts})
-	}
-	return shop(ctx, out, devices)
+func (d device) add(ctx context.Context, items ...string) error {
+	return d.carts.Update(ctx, cartName, func(c cart) { c.Add(items...) })
 }
 
-func shop(ctx context.Context, out io.Writer, devices []device) error {
-	ann, ben := devices[0].carts, devices[1].carts
-	if err := errors.Join(
-		ann.Update(ctx, cartName, func(c cart) { c.Add("milk", "eggs") }),
-		goOnline(ctx, devices),
-		show(ctx, out, "The cart is filled, and all devices have it:", devices),
-
-		setPeers(devices, nil),
-		ben.Update(ctx, cartName, func(c cart) { c.Add("milk", "bread") }),
-		ann.Update(ctx, cartName, func(c cart) { c.Remove("milk") }),
-		show(ctx, out, "Offline, Ben adds milk and bread, while Ann removes the milk:", devices),
-
-		goOnline(ctx, devices),
-		show(ctx, out, "Online again, each device fetches what it has missed:", devices),
-	); err != nil {
-		return err
-	}
-	for _, d := range devices {
-		if items, err := d.items(ctx); !slices.Equal(items, []string{"bread", "eggs", "milk"}) {
-			return errors.Join(fmt.Errorf("%s has %v", d.name, items), err)
-		}
-	}
-	fmt.Fprintln(out, "OK: all carts are equal, and no change is lost.")
-	return nil
-}
-
-// goOnline connects the devices and waits until each has the changes of the other two.
-func goOnline(ctx context.Context, devices []device) error {
-	err := setPeers(devices, []string{"ann", "ben", "kitchen"})
-	for _, d := range devices {
-		err = errors.Join(err, d.carts.Wait(ctx, 2))
-	}
-	return err
-}
-
-func setPeers(devices []device, names []string) (err error) {
-	for _, d := range devices {
-		err = errors.Join(err, d.carts.SetPeers(names))
-	}
-	return err
+func (d device) remove(ctx context.Context, item string) error {
+	return d.carts.Update(ctx, cartName, func(c cart) { c.Remove(item) })
 }
 
 func (d device) items(ctx context.Context) (items []string, err error) {
 	err = d.carts.View(ctx, cartName, func(c cart) { items = slices.Sorted(c.All()) })
 	return items, err
-}
-
-func show(ctx context.Context, out io.Writer, text string, devices []device) error {
-	fmt.Fprintln(out, text)
-	for _, d := range devices {
-		items, err := d.items(ctx)
-		if err != nil {
-			return err
-		}
-		fmt.Fprintf(out, "  %-8s %v\n", d.name, items)
-	}
-	return nil
 }

@@ -11,19 +11,19 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"time"
 
+	"github.com/parley-go/parley/examples/internal/cli"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/lease"
 	"github.com/parley-go/parley/transport"
-	"github.com/parley-go/parley/transport/mem"
 )
+
+const help = `elections shows why a leader needs more than an election. It takes no arguments.`
+
+func main() { cli.MainWithoutArguments("elections", help, run) }
 
 var nodes = []string{"a", "b", "c"}
 
@@ -119,82 +119,4 @@ func runLease(ctx context.Context, t transport.Transport, s *store) error {
 		}
 		return nil
 	})
-}
-
-// A store takes the writes of the leaders, and measures what goes wrong.
-type store struct {
-	split      atomic.Bool // whether the network is split, which happens at the first write
-	finish     func()      // ends the experiment
-	mu         sync.Mutex
-	guard      lease.Guard
-	replacedAt time.Time     // when the successor of c began to write
-	overlap    time.Duration // how long c continued after that
-	lateWrites int           // how many writes of c were accepted after that
-}
-
-// write takes one write. Without a lease all tokens are 0, so the store cannot refuse any.
-func (s *store) write(node string, token lease.Token) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.split.Store(true)
-	accepted := token == 0 || s.guard.Check(token) == nil
-	if node != "c" && s.replacedAt.IsZero() {
-		s.replacedAt = time.Now()
-		time.AfterFunc(time.Second, s.finish)
-	} else if node == "c" && !s.replacedAt.IsZero() {
-		s.overlap = time.Since(s.replacedAt)
-		if accepted {
-			s.lateWrites++
-		}
-	}
-}
-
-// A link is a transport that does not reach the other side of a split network.
-type link struct {
-	transport.Transport
-	split *atomic.Bool
-}
-
-func (l link) targetOrNowhere(to string) string {
-	if l.split.Load() && (l.Local() == "c") != (to == "c") {
-		return "nowhere"
-	}
-	return to
-}
-
-func (l link) Send(to, service string, body []byte) error {
-	return l.Transport.Send(l.targetOrNowhere(to), service, body)
-}
-
-func (l link) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
-	return l.Transport.Call(ctx, l.targetOrNowhere(to), service, request)
-}
-
-// measure runs three nodes until the successor of c has led for a second, and prints the result.
-func measure(title string, run func(context.Context, transport.Transport, *store) error) *store {
-	ctx, finish := context.WithTimeout(context.Background(), 2*time.Minute)
-	network, s := mem.NewNetwork(), &store{finish: finish}
-	var running sync.WaitGroup
-	for _, node := range slices.Backward(nodes) { // c first, so that the others find their leader
-		t, _ := network.Join(node) // the names are valid and differ
-		defer func() { _ = t.Close() }()
-		running.Go(func() {
-			if err := run(ctx, link{t, &s.split}, s); ctx.Err() == nil {
-				log.Fatal(err)
-			}
-		})
-	}
-	running.Wait()
-	fmt.Printf("  %-5s  two leaders for %.1f s, %3d late writes accepted\n", title, s.overlap.Seconds(), s.lateWrites)
-	return s
-}
-
-func main() {
-	fmt.Println("Node c leads. Then it is disconnected from a and b. In the first second of the new leader:")
-	measure("bully", algorithm(bully).run)
-	measure("ring", algorithm(ring).run)
-	if s := measure("lease", runLease); s.replacedAt.IsZero() || s.lateWrites > 0 {
-		log.Fatal("the lease has not passed to another node, or has not prevented late writes")
-	}
-	fmt.Println("OK: with a lease, the store accepted no write of the old leader after one of the new leader.")
 }

@@ -17,11 +17,13 @@ var algorithms = map[string]algorithm{"bully": bully, "ring": ring}
 func TestOnlyTheLeaseKeepsLeadersApart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for name, elect := range algorithms {
-			s := measure(name, elect.run)
+			s, err := measure(t.Output(), name, elect.run)
+			require.NoError(t, err)
 			require.Greater(t, s.overlap, 900*time.Millisecond, name)
 			require.Greater(t, s.lateWrites, 90, name)
 		}
-		s := measure("lease", runLease)
+		s, err := measure(t.Output(), "lease", runLease)
+		require.NoError(t, err)
 		require.NotZero(t, s.replacedAt)
 		require.Zero(t, s.overlap)
 		require.Zero(t, s.lateWrites)

@@ -6,10 +6,10 @@ import (
 	"crypto/ed25519"
 	"encoding/json"
 	"errors"
-	"io"
 	"os"
 	"path/filepath"
 
+	"github.com/parley-go/parley/examples/internal/process"
 	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/wal"
@@ -35,10 +35,13 @@ func join(dir, name string) (id identity, t *tcp.Transport, err error) {
 	if err := readJSON(filepath.Join(dir, name+".json"), &id); err != nil {
 		return id, nil, err
 	}
-	config := tcp.Config{Resolve: func(name string) (addr string, err error) {
-		err = readJSON(filepath.Join(dir, name+".addr"), &addr)
-		return addr, err
-	}}
+	config := tcp.Config{
+		MaxCalls: 16, // limits the responses that a liar can leave unread
+		Resolve: func(name string) (addr string, err error) {
+			err = readJSON(filepath.Join(dir, name+".addr"), &addr)
+			return addr, err
+		},
+	}
 	if config.TLS, err = id.Credentials.TLS(); err != nil {
 		return id, nil, err
 	}
@@ -48,16 +51,18 @@ func join(dir, name string) (id identity, t *tcp.Transport, err error) {
 	return id, t, writeJSON(filepath.Join(dir, name+".addr"), t.Addr().String())
 }
 
-// serve runs one bank until it is killed, or until its standard input ends with the demo.
-func serve(dir, name string, lies bool) error {
+// serve runs one bank until ctx or the demo ends.
+func serve(ctx context.Context, dir, name string, lies bool) (err error) {
 	id, t, err := join(dir, name)
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, t.Close()) }()
 	log, err := wal.Open(filepath.Join(dir, name), wal.Config{})
 	if err != nil {
 		return err
 	}
+	defer func() { err = errors.Join(err, log.Close()) }()
 	config := pbft.Config{
 		Group: id.Group, Key: id.Key, Transport: t, Storage: log, StateMachine: newLedger(),
 		CheckpointBatches: 8, // so that this short run has checkpoints
@@ -75,8 +80,8 @@ func serve(dir, name string, lies bool) error {
 		}
 		return json.Marshal(report{node.Status(), node.Stats()})
 	})
-	_, err = io.Copy(io.Discard, os.Stdin)
-	return errors.Join(err, node.Close(), log.Close(), t.Close())
+	<-process.WithParent(ctx).Done()
+	return node.Close()
 }
 
 // A lyingTransport tells the other banks that money for Bob is for Eve.

@@ -1,23 +1,24 @@
 package main
 
 import (
-	"os"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
+
+	"github.com/parley-go/parley/examples/internal/process"
 )
 
 // The demo starts this program again, for each bank.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == "serve" {
+	if process.IsChild() {
 		main()
 		return
 	}
 	goleak.VerifyTestMain(m)
 }
 
-func TestDemo(t *testing.T) { require.NoError(t, run()) }
+func TestDemo(t *testing.T) { require.NoError(t, run(t.Context(), nil)) }
 
 func TestBadTransfersChangeNothing(t *testing.T) {
 	l := newLedger()

@@ -4,12 +4,13 @@ import (
 	"context"
 	"crypto/ed25519"
 	"encoding/json"
+	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
 	"time"
 
+	"github.com/parley-go/parley/examples/internal/process"
 	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/transport/tcp"
 )
@@ -44,25 +45,16 @@ func writeIdentities(dir string, banks []string) error {
 
 // start runs this program again, as a bank.
 func (d *demo) start(name string, lies bool) error {
-	program, err := os.Executable()
+	p, err := process.Start(os.Stderr, "serve", d.dir, name, strconv.FormatBool(lies))
 	if err != nil {
 		return err
 	}
-	cmd := exec.Command(program, "serve", d.dir, name, strconv.FormatBool(lies))
-	cmd.Stderr = os.Stderr
-	if _, err := cmd.StdinPipe(); err != nil {
-		return err
-	}
-	if err := cmd.Start(); err != nil {
-		return err
-	}
-	d.processes[name] = cmd
+	d.processes[name] = p
 	return nil
 }
 
 func (d *demo) kill(name string) {
-	_ = d.processes[name].Process.Kill() // fails only if the process has ended
-	_ = d.processes[name].Wait()         // reports that it was killed
+	d.processes[name].Kill()
 	delete(d.processes, name)
 }
 
@@ -80,9 +72,12 @@ func (d *demo) ready(ctx context.Context, name string) (r report, err error) {
 			err = json.Unmarshal(response, &r)
 			return r, err
 		}
-		if ctx.Err() != nil {
-			return r, err
+		select {
+		case <-time.After(20 * time.Millisecond):
+		case <-d.processes[name].Exited():
+			return r, fmt.Errorf("bank %s has ended: %w", name, err)
+		case <-ctx.Done():
+			return r, fmt.Errorf("bank %s is not ready: %w", name, err)
 		}
-		time.Sleep(20 * time.Millisecond)
 	}
 }

@@ -9,10 +9,10 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"os/exec"
 	"slices"
 	"time"
 
+	"github.com/parley-go/parley/examples/internal/process"
 	"github.com/parley-go/parley/retry"
 )
 
@@ -77,14 +77,12 @@ func (c *cluster) start(name string) {
 
 // runProcess runs a node once, and returns why it has ended.
 func (c *cluster) runProcess(ctx context.Context, name string) error {
-	program, err1 := os.Executable()
-	cmd := exec.CommandContext(ctx, program, "node", name, c.node.dir)
-	cmd.Stderr = os.Stderr
-	_, err2 := cmd.StdinPipe() // see runNode
-	if err := errors.Join(err1, err2, cmd.Start()); err != nil {
+	p, err := process.Start(os.Stderr, "node", name, c.node.dir)
+	if err != nil {
 		return err
 	}
-	return cmp.Or(cmd.Wait(), errors.New("a graceful shutdown"))
+	defer context.AfterFunc(ctx, p.Kill)()
+	return cmp.Or(p.Wait(), errors.New("a graceful shutdown"))
 }
 
 // kill sends SIGKILL to a node. The node stays down until start.

@@ -57,20 +57,35 @@ func newGateway(transport http.RoundTripper) (*gateway, error) {
 	for _, name := range servers {
 		backends = append(backends, lb.Backend{Name: name})
 	}
-	balancer, err1 := lb.New(lb.Config{
+	balancer, err := lb.New(lb.Config{
 		Policy:           lb.LeastConnections{}, // gives a repaired server its share at once
 		DisableEjection:  true,                  // the breakers take a failing server out of use
 		DisableSlowStart: true,                  // the servers need not warm up
 		PanicThreshold:   0.5,                   // if only one server seems ready, the others are tried as well
 	}, backends...)
-	breakers, err2 := breaker.NewKeyed[string](breaker.KeyedConfig{Breaker: breaker.Config{OpenFor: time.Second, MaxOpenFor: time.Second}})
-	retries, err3 := retry.NewBudget(retry.BudgetConfig{Burst: 100, MinPerSecond: 20})
+	if err != nil {
+		return nil, err
+	}
+	breakers, err := breaker.NewKeyed[string](breaker.KeyedConfig{Breaker: breaker.Config{OpenFor: time.Second, MaxOpenFor: time.Second}})
+	if err != nil {
+		return nil, err
+	}
+	retries, err := retry.NewBudget(retry.BudgetConfig{Burst: 100, MinPerSecond: 20})
+	if err != nil {
+		return nil, err
+	}
 	// Hedges have their own budget, so that they cannot use up the retries. It is large enough for
 	// the third of the calls that one slow server can get.
-	hedges, err4 := retry.NewBudget(retry.BudgetConfig{Ratio: 0.35, Burst: 100})
-	limits, err5 := ratelimit.NewKeyed[string](ratelimit.KeyedConfig{})
-	cache, err6 := otter.New(&otter.Options[cacheKey, prediction]{MaximumSize: 10_000, StatsRecorder: stats.NewCounter()})
-	if err := errors.Join(err1, err2, err3, err4, err5, err6); err != nil {
+	hedges, err := retry.NewBudget(retry.BudgetConfig{Ratio: 0.35, Burst: 100})
+	if err != nil {
+		return nil, err
+	}
+	limits, err := newLimits()
+	if err != nil {
+		return nil, err
+	}
+	cache, err := otter.New(&otter.Options[cacheKey, prediction]{MaximumSize: 10_000, StatsRecorder: stats.NewCounter()})
+	if err != nil {
 		return nil, err
 	}
 
@@ -81,15 +96,38 @@ func newGateway(transport http.RoundTripper) (*gateway, error) {
 	transport = retry.RoundTripper(retry.Policy{AttemptTimeout: requestTimeout / 4, Budget: retries}, transport)
 	client := &http.Client{Transport: lb.AvoidTried(transport), Timeout: requestTimeout}
 
-	collector, registry := metrics.New(), prometheus.NewRegistry()
-	err := errors.Join(collector.Add("model", balancer, retries, limits), collector.Add("hedges", hedges), registry.Register(collector))
-	for _, name := range servers {
-		err = errors.Join(err, collector.Add(name, breakers.Get(name)))
+	g := &gateway{limits: limits, cache: cache, client: client, balancer: balancer, breakers: breakers, registry: prometheus.NewRegistry()}
+	return g, g.registerMetrics(retries, hedges)
+}
+
+// newLimits returns the rate limits of the API keys.
+func newLimits() (*ratelimit.Keyed[string], error) {
+	limits, err := ratelimit.NewKeyed[string](ratelimit.KeyedConfig{})
+	if err != nil {
+		return nil, err
 	}
 	for key, rate := range apiKeys {
-		err = errors.Join(err, limits.SetKeyLimit(key, ratelimit.Per(rate, time.Second), rate))
+		if err := limits.SetKeyLimit(key, ratelimit.Per(rate, time.Second), rate); err != nil {
+			return nil, err
+		}
 	}
-	return &gateway{limits: limits, cache: cache, client: client, balancer: balancer, breakers: breakers, registry: registry}, err
+	return limits, nil
+}
+
+func (g *gateway) registerMetrics(retries, hedges *retry.Budget) error {
+	collector := metrics.New()
+	if err := collector.Add("model", g.balancer, retries, g.limits); err != nil {
+		return err
+	}
+	if err := collector.Add("hedges", hedges); err != nil {
+		return err
+	}
+	for _, name := range servers {
+		if err := collector.Add(name, g.breakers.Get(name)); err != nil {
+			return err
+		}
+	}
+	return g.registry.Register(collector)
 }
 
 // predict answers GET /predict?prompt=...
@@ -156,12 +194,16 @@ func runGateway(ctx context.Context, n *node) error {
 		return err
 	}
 	check := lb.HTTPCheckWith(n.httpTransport(), func(b lb.Backend) string { return "http://" + b.Name + "/readyz" })
-	checker, err1 := lb.StartChecker(g.balancer, lb.CheckConfig{Check: check, Interval: checkInterval, Rise: 1, Fall: 2})
-	health, err2 := lb.NewReport(lb.ReportConfig{}, lb.Dependency{Name: "servers", Check: g.checkServers})
-	if err := errors.Join(err1, err2); err != nil {
+	checker, err := lb.StartChecker(g.balancer, lb.CheckConfig{Check: check, Interval: checkInterval, Rise: 1, Fall: 2})
+	if err != nil {
 		return err
 	}
-	defer func() { _, _ = checker.Close(), health.Close() }()
+	defer func() { _ = checker.Close() }()
+	health, err := lb.NewReport(lb.ReportConfig{}, lb.Dependency{Name: "servers", Check: g.checkServers})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = health.Close() }()
 	mux := healthMux(health)
 	mux.HandleFunc("GET /predict", g.predict)
 	mux.Handle("GET /metrics", promhttp.HandlerFor(g.registry, promhttp.HandlerOpts{}))

@@ -7,37 +7,42 @@ package main
 
 import (
 	"context"
-	"fmt"
 	"os"
-	"os/signal"
-	"strings"
-	"syscall"
+
+	"github.com/parley-go/parley/examples/internal/cli"
 )
 
-const usage = `usage:
-  ml demo           train, publish and serve through failures, and check the result
-  ml demo -strict   also fail if p99 is above 100 ms
-  ml play           run until Ctrl-C, so that you can break things yourself`
+const usage = `ml trains, publishes and serves a small model on several processes.
 
-func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	defer stop()
-	var err error
-	switch command := strings.Join(os.Args[1:], " "); {
-	case command == "", command == "demo":
-		err = withCluster(ctx, func(c *cluster) error { return demo(c, false) })
-	case command == "demo -strict":
-		err = withCluster(ctx, func(c *cluster) error { return demo(c, true) })
-	case command == "play":
-		err = withCluster(ctx, play)
-	case len(os.Args) == 4 && os.Args[1] == "node": // one process of the cluster
-		err = runNode(ctx, os.Args[2], os.Args[3])
-	default:
-		fmt.Fprintln(os.Stderr, usage)
-		os.Exit(2)
-	}
+	ml demo           causes each failure once, and checks the result
+	ml demo -strict   also fails if p99 is above 100 ms
+	ml play           runs until Ctrl-C, so that you can break things yourself
+`
+
+func main() { cli.Main("ml", run) }
+
+func run(ctx context.Context, args []string) error {
+	flags := cli.NewFlags("ml", usage, os.Stdout)
+	strict := flags.Bool("strict", false, "demo: also fail if p99 is above 100 ms")
+	arguments, err := cli.Parse(flags, args)
 	if err != nil {
-		fmt.Fprintln(os.Stderr, "ml:", err)
-		os.Exit(1)
+		return err
+	}
+	switch command, rest := cli.Command(arguments); {
+	case command == "node" && len(rest) == 2: // one process of the cluster
+		return runNode(ctx, rest[0], rest[1])
+	case len(rest) > 0:
+		return cli.Usagef("%s takes no argument %q: see ml -h", command, rest[0])
+	case command == "", command == "demo":
+		return withCluster(ctx, func(c *cluster) error { return demo(c, *strict) })
+	case command == "play" && *strict:
+		return cli.Usagef("-strict goes with demo")
+	case command == "play":
+		return withCluster(ctx, play)
+	case command == "help":
+		flags.Usage()
+		return nil
+	default:
+		return cli.Usagef("there is no command %q: see ml -h", command)
 	}
 }

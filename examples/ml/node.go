@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"time"
 
+	"github.com/parley-go/parley/examples/internal/process"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/tcp"
@@ -40,10 +40,7 @@ type node struct {
 
 // runNode runs the role that the name begins with.
 func runNode(ctx context.Context, name, dir string) error {
-	go func() { // stdin is closed when the parent process ends
-		_, _ = io.Copy(io.Discard, os.Stdin)
-		os.Exit(0)
-	}()
+	context.AfterFunc(process.WithParent(context.Background()), func() { os.Exit(0) })
 	role, _, _ := strings.Cut(name, "-")
 	run, ok := map[string]func(context.Context, *node) error{
 		"coordinator": runCoordinator, "worker": runWorker, "store": runStore, "server": runServer, "gateway": runGateway,
@@ -75,8 +72,16 @@ func listen(name, dir string) (*node, error) {
 		n.fault.Store(fault)
 		return none{}, nil
 	})
-	n.topics, err = pubsub.Connect(t, "store")
-	return n, errors.Join(err, n.writeFile("pid", fmt.Append(nil, os.Getpid())), n.writeFile("tcp", []byte(t.Addr().String())))
+	if n.topics, err = pubsub.Connect(t, "store"); err != nil {
+		return nil, errors.Join(err, t.Close())
+	}
+	if err := n.writeFile("pid", fmt.Append(nil, os.Getpid())); err != nil {
+		return nil, errors.Join(err, t.Close())
+	}
+	if err := n.writeFile("tcp", []byte(t.Addr().String())); err != nil {
+		return nil, errors.Join(err, t.Close())
+	}
+	return n, nil
 }
 
 func (n *node) address(peer, protocol string) (string, error) {

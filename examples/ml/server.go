@@ -40,13 +40,16 @@ type server struct {
 
 func runServer(ctx context.Context, n *node) error {
 	s := &server{node: n}
-	var err1, err2 error
-	s.leases, err1 = lease.Connect(n.Transport, coordinators...)
-	s.health, err2 = lb.NewReport(lb.ReportConfig{CacheFor: checkInterval}, lb.Dependency{Name: "model", Check: s.checkModel})
-	if err := errors.Join(err1, err2); err != nil {
+	var err error
+	if s.leases, err = lease.Connect(n.Transport, coordinators...); err != nil {
 		return err
 	}
-	defer func() { _, _ = s.leases.Close(), s.health.Close() }()
+	defer func() { _ = s.leases.Close() }()
+	s.health, err = lb.NewReport(lb.ReportConfig{CacheFor: checkInterval}, lb.Dependency{Name: "model", Check: s.checkModel})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = s.health.Close() }()
 	if err := s.loadModel(); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
@@ -82,7 +85,10 @@ func (s *server) upgrade(ctx context.Context, v version) error {
 
 // install saves a version before its message is acknowledged, so that a restart does not lose it.
 func (s *server) install(v version) error {
-	return errors.Join(s.writeFile("model", encode(v)), s.loadModel())
+	if err := s.writeFile("model", encode(v)); err != nil {
+		return err
+	}
+	return s.loadModel()
 }
 
 func (s *server) loadModel() error {

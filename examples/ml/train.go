@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -36,16 +35,21 @@ func runWorker(ctx context.Context, n *node) error {
 // runCoordinator stores the leases together with the other coordinators. The one that has the lease
 // does the training jobs. If it is killed, its successor gets the unfinished job again.
 func runCoordinator(ctx context.Context, n *node) error {
-	log, err1 := wal.Open(n.path("leases"), wal.Config{})
-	host, err2 := raft.NewHost(raft.HostConfig{Transport: n.Transport})
-	if err := errors.Join(err1, err2); err != nil {
+	log, err := wal.Open(n.path("leases"), wal.Config{})
+	if err != nil {
 		return err
 	}
+	defer func() { _ = log.Close() }()
+	host, err := raft.NewHost(raft.HostConfig{Transport: n.Transport})
+	if err != nil {
+		return err
+	}
+	defer func() { _ = host.Close() }()
 	leases, err := lease.Start(host, lease.Config{Storage: log, Voters: coordinators, TTL: leaseTTL})
 	if err != nil {
 		return err
 	}
-	defer func() { _, _, _ = leases.Close(), host.Close(), log.Close() }()
+	defer func() { _ = leases.Close() }()
 	return leases.Lead(ctx, "coordinator", func(ctx context.Context, token lease.Token) error {
 		return consume(ctx, n, "jobs", "coordinators", func(ctx context.Context, steps int) error {
 			return train(ctx, n, token, steps)
@@ -56,14 +60,21 @@ func runCoordinator(ctx context.Context, n *node) error {
 // train continues from the last checkpoint until the model has had the given number of steps.
 func train(ctx context.Context, n *node, token lease.Token, steps int) error {
 	c, err := call[checkpoint](ctx, n, "store", "load", none{})
+	if err != nil {
+		return err
+	}
 	c.Leader = lease.Leader{Node: n.Local(), Token: token}
-	for err == nil && len(c.Steps) < steps {
-		err = trainStep(ctx, n, &c)
-		if err == nil && (len(c.Steps)%checkpointInterval == 0 || len(c.Steps) == steps) {
-			_, err = call[none](ctx, n, "store", "save", c)
+	for len(c.Steps) < steps {
+		if err := trainStep(ctx, n, &c); err != nil {
+			return err
+		}
+		if len(c.Steps)%checkpointInterval == 0 || len(c.Steps) == steps {
+			if _, err := call[none](ctx, n, "store", "save", c); err != nil {
+				return err
+			}
 		}
 	}
-	return err
+	return nil
 }
 
 // trainStep gives each worker a shard, and updates the weights with the first three gradients.

@@ -20,7 +20,6 @@
 package main
 
 import (
-	"errors"
 	"flag"
 	"fmt"
 	"io"
@@ -28,6 +27,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/parley-go/parley/examples/internal/cli"
 )
 
 // The protections, in the order in which they are added.
@@ -43,36 +44,29 @@ type options struct {
 	svg         string
 }
 
+const help = `resilience shows why calls to an unreliable server need more than retries.`
+
 func main() {
-	o, err := parseFlags(os.Args[1:], os.Stderr)
-	if errors.Is(err, flag.ErrHelp) {
-		return
-	}
+	o, err := parseFlags(os.Args[1:], os.Stdout)
 	if err != nil {
-		os.Exit(2)
+		os.Exit(cli.Report(os.Stderr, "resilience", err))
 	}
 	// The simulator needs a *testing.T, which only package testing can make.
 	_ = flag.CommandLine.Parse(nil) // testing gets no flags
 	matchAll := func(_, _ string) (bool, error) { return true, nil }
 	testing.Main(matchAll, []testing.InternalTest{{Name: "resilience", F: func(t *testing.T) {
-		if err := run(t, o, os.Stdout); err != nil {
-			fmt.Fprintln(os.Stderr, "resilience:", err)
-			os.Exit(1)
-		}
-		os.Exit(0)
+		os.Exit(cli.Report(os.Stderr, "resilience", run(t, o, os.Stdout)))
 	}}}, nil, nil)
 }
 
-// parseFlags also prints its error to stderr.
-func parseFlags(args []string, stderr io.Writer) (options, error) {
+func parseFlags(args []string, stdout io.Writer) (options, error) {
 	all := []string{withBudget, withBreaker, withLimit}
 	o := options{protections: slices.Clone(all)}
-	flags := flag.NewFlagSet("resilience", flag.ContinueOnError)
-	flags.SetOutput(stderr)
+	flags := cli.NewFlags("resilience", help, stdout)
 	flags.Uint64Var(&o.seed, "seed", 1, "`number` from which all random numbers are derived")
 	flags.StringVar(&o.svg, "svg", "", "`file` for a chart of the runs")
 	flags.Func("off", "`protections` to leave out, to see what they are for: budget,breaker,limit", func(names string) error {
-		for name := range strings.FieldsSeq(strings.ReplaceAll(names, ",", " ")) {
+		for _, name := range cli.List(strings.ToLower(names)) {
 			if !slices.Contains(all, name) {
 				return fmt.Errorf("%q is not budget, breaker or limit", name)
 			}
@@ -80,60 +74,6 @@ func parseFlags(args []string, stderr io.Writer) (options, error) {
 		}
 		return nil
 	})
-	err := flags.Parse(args)
-	if err == nil && flags.NArg() > 0 {
-		err = fmt.Errorf("unexpected argument %q: see resilience -h", flags.Arg(0))
-		fmt.Fprintln(stderr, err)
-	}
+	err := cli.ParseFlags(flags, args)
 	return o, err
-}
-
-func run(t *testing.T, o options, out io.Writer) error {
-	runs := []*record{simulate(t, "only retries", nil, o.seed)}
-	for i, name := range o.protections {
-		runs = append(runs, simulate(t, "+ "+name, o.protections[:i+1], o.seed))
-	}
-	printTable(out, runs)
-	if o.svg != "" {
-		if err := os.WriteFile(o.svg, drawCharts(runs), 0o644); err != nil {
-			return err
-		}
-	}
-	if err := judge(runs[len(runs)-1]); err != nil {
-		return err
-	}
-	fmt.Fprintln(out, "OK: with all protections, the server survives the overload.")
-	return nil
-}
-
-func printTable(out io.Writer, runs []*record) {
-	fmt.Fprintf(out, "Answered requests, and calls to the server for each request:\n%17s", "")
-	for _, r := range runs {
-		fmt.Fprintf(out, " %14s", r.name)
-	}
-	for _, p := range phases {
-		fmt.Fprintf(out, "\n%-17s", p.name)
-		for _, r := range runs {
-			fmt.Fprintf(out, "     %3.0f%%  %4.2f", 100*r.perRequest(answered, p), r.perRequest(called, p))
-		}
-	}
-	fmt.Fprintln(out)
-}
-
-// judge returns an error for each way in which the protections have failed.
-func judge(r *record) error {
-	var errs []error
-	if r.perRequest(called, overload) > 1.2 {
-		errs = append(errs, errors.New("retries multiplied the requests in the overload"))
-	}
-	if r.perRequest(called, outage) > 0.5 {
-		errs = append(errs, errors.New("the server got too many calls while it was down"))
-	}
-	if r.perRequest(answered, overload) < 0.15 { // it can answer a third
-		errs = append(errs, errors.New("the server answered too few requests in the overload"))
-	}
-	if r.perRequest(answered, afterOverload) < 0.8 {
-		errs = append(errs, errors.New("the server did not recover from the overload"))
-	}
-	return errors.Join(errs...)
 }

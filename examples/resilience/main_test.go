@@ -44,9 +44,13 @@ func TestEachProtectionIsNeeded(t *testing.T) {
 
 func TestWrongArgumentsAreNamed(t *testing.T) {
 	for _, args := range [][]string{{"-off", "budget,fuse"}, {"fuse"}} {
-		var stderr strings.Builder
-		_, err := parseFlags(args, &stderr)
-		require.Error(t, err)
-		require.Contains(t, stderr.String(), `"fuse"`)
+		_, err := parseFlags(args, io.Discard)
+		require.ErrorContains(t, err, `"fuse"`)
 	}
+}
+
+func TestListOfProtectionsAsTyped(t *testing.T) {
+	o, err := parseFlags(strings.Fields("-off Budget, LIMIT,"), io.Discard)
+	require.NoError(t, err)
+	require.Equal(t, []string{withBreaker}, o.protections)
 }

@@ -1,0 +1,59 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"testing"
+)
+
+func run(t *testing.T, o options, out io.Writer) error {
+	runs := []*record{simulate(t, "only retries", nil, o.seed)}
+	for i, name := range o.protections {
+		runs = append(runs, simulate(t, "+ "+name, o.protections[:i+1], o.seed))
+	}
+	printTable(out, runs)
+	if o.svg != "" {
+		if err := os.WriteFile(o.svg, drawCharts(runs), 0o644); err != nil {
+			return err
+		}
+	}
+	if err := judge(runs[len(runs)-1]); err != nil {
+		return err
+	}
+	fmt.Fprintln(out, "OK: with all protections, the server survives the overload.")
+	return nil
+}
+
+func printTable(out io.Writer, runs []*record) {
+	fmt.Fprintf(out, "Answered requests, and calls to the server for each request:\n%17s", "")
+	for _, r := range runs {
+		fmt.Fprintf(out, " %14s", r.name)
+	}
+	for _, p := range phases {
+		fmt.Fprintf(out, "\n%-17s", p.name)
+		for _, r := range runs {
+			fmt.Fprintf(out, "     %3.0f%%  %4.2f", 100*r.perRequest(answered, p), r.perRequest(called, p))
+		}
+	}
+	fmt.Fprintln(out)
+}
+
+// judge returns an error for each way in which the protections have failed.
+func judge(r *record) error {
+	var errs []error
+	if r.perRequest(called, overload) > 1.2 {
+		errs = append(errs, errors.New("retries multiplied the requests in the overload"))
+	}
+	if r.perRequest(called, outage) > 0.5 {
+		errs = append(errs, errors.New("the server got too many calls while it was down"))
+	}
+	if r.perRequest(answered, overload) < 0.15 { // it can answer a third
+		errs = append(errs, errors.New("the server answered too few requests in the overload"))
+	}
+	if r.perRequest(answered, afterOverload) < 0.8 {
+		errs = append(errs, errors.New("the server did not recover from the overload"))
+	}
+	return errors.Join(errs...)
+}
