@@ -1,0 +1,43 @@
+// Package admin lets operators see and change a running node: with a browser, with the command
+// parley, or with JSON.
+//
+// Make one [Handler] with the parts of your service, and serve it on an address that only operators
+// can reach:
+//
+//	handler, err := admin.New(admin.Config{Node: "a", Authorize: admin.Token(secret)},
+//		admin.Raft("orders", node),
+//		admin.Gossip("members", cluster),
+//		admin.Breaker("payments", b),
+//	)
+//	...
+//	err = http.ListenAndServe("127.0.0.1:7070", handler)
+//
+// # Routes
+//
+//	GET  /           a live page, with the problems first
+//	GET  /healthz    503 if a part has stopped for good, so that only a restart helps
+//	GET  /readyz     503 if the node has not caught up, has no majority, or is draining
+//	GET  /can-stop   503 if stopping this node now would cost a majority
+//	GET  /v1/status  all that the page shows, as JSON
+//	POST /v1/...     changes, backups and the contents of dead letters
+//
+// docs/admin.md describes the JSON and the command. To serve the handler under a prefix, use
+// [http.StripPrefix] and a pattern that ends with a slash.
+//
+// # Who may do what
+//
+// Anyone who reaches the handler can read the status. It has the names of nodes, leases and topics,
+// and the texts of errors, also those of message handlers. It has no keys or values of messages or
+// stores. Wrap the handler if the status needs a password too.
+//
+// Everything else needs [Config.Authorize], and is refused without it. Such requests are logged, and
+// are refused if a page of another site has sent them. Use TLS unless the address is a loopback one.
+//
+// # What to know
+//
+// The answer of /can-stop is no reservation. Ask one node, stop it, and wait until it is ready again
+// before you ask the next.
+//
+// Each request asks all parts at the same time, and concurrent requests share the answers. A part that
+// does not answer is shown as a problem, and does not hide the others.
+package admin

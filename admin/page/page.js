@@ -1,0 +1,162 @@
+"use strict";
+
+const refreshMillis = 1000;
+const $ = selector => document.querySelector(selector);
+
+// element makes an element. Strings among its children become text, never HTML.
+function element(tag, attributes, ...children) {
+  const e = document.createElement(tag);
+  for (const [name, value] of Object.entries(attributes)) {
+    if (value) e.setAttribute(name, value);
+  }
+  e.append(...children.filter(Boolean));
+  return e;
+}
+
+// update makes the children of parent like the given nodes. It keeps the nodes that are there, so
+// that a refresh takes away neither the focus nor a selection.
+function update(parent, nodes) {
+  nodes.forEach((node, i) => {
+    const old = parent.childNodes[i];
+    if (!old) {
+      parent.append(node);
+    } else if (!old.cloneNode().isEqualNode(node.cloneNode())) {
+      old.replaceWith(node);
+    } else {
+      update(old, [...node.childNodes]);
+    }
+  });
+  while (parent.childNodes.length > nodes.length) parent.lastChild.remove();
+}
+
+function stateOf(cell) {
+  return element("span", { class: "state", "data-tone": cell.tone }, cell.text);
+}
+
+function renderCell(cell, column, isFirst) {
+  const isState = cell.tone && !column.numeric;
+  const td = element("td", {
+    class: [column.numeric && "numeric", cell.text.length <= 16 && "short"].filter(Boolean).join(" "),
+    "data-label": !isFirst && !isState && column.name !== "Role" && column.name,
+  });
+  if (cell.bar !== undefined) {
+    const bar = element("span", { class: "bar" });
+    bar.style.setProperty("--share", `${Math.round(100 * cell.bar)}%`);
+    td.append(bar, element("span", {}, cell.text));
+  } else if (cell.text) {
+    td.append(cell.tone ? stateOf(cell) : cell.text);
+  }
+  return td;
+}
+
+function renderTable(table, writable) {
+  const rows = table.rows ?? [];
+  const hasActions = writable && rows.some(row => row.action);
+  const button = action => action && element("button", { "data-action": JSON.stringify(action) }, action.label);
+  return element("section", { class: "card", "data-title": table.title },
+    element("header", {},
+      element("h2", {}, table.title, table.kind && element("span", { class: "muted" }, table.kind)),
+      element("p", { class: "muted" }, table.summary)),
+    rows.length > 0 && element("table", {},
+      element("thead", {}, element("tr", {},
+        ...table.columns.map(column => element("th", { class: column.numeric && "numeric" }, column.name)),
+        hasActions && element("th", { "aria-label": "Action" }))),
+      element("tbody", {}, ...rows.map(row => element("tr", {},
+        ...row.cells.map((cell, i) => renderCell(cell, table.columns[i], i === 0)),
+        hasActions && element("td", { class: "action" }, button(row.action)))))),
+    table.more > 0 && element("p", { class: "muted" }, `${table.more.toLocaleString("en")} more, which the command parley lists.`));
+}
+
+function renderProblem(problem) {
+  const isError = problem.severity === "error";
+  return element("li", { "data-tone": isError ? "bad" : "warn" },
+    element("span", { class: "severity" }, isError ? "Error" : "Warning"), element("b", {}, problem.part), problem.text);
+}
+
+function render(view) {
+  const text = (selector, s) => update($(selector), [document.createTextNode(s)]);
+  document.title = [view.headline.text, view.node].filter(Boolean).join(" – ");
+  text("#node", view.node || "Status");
+  text("#access", view.writable ? "" : "read-only");
+  text("#headline", view.headline.text);
+  $("#overview").dataset.tone = view.headline.tone;
+  update($("#problems"), (view.problems ?? []).map(renderProblem));
+  update($("#ready"), [stateOf(view.ready)]);
+  update($("#can-stop"), [stateOf(view.canStop)]);
+  update($("#tables"), (view.tables ?? []).map(table => renderTable(table, view.writable)));
+  $("main").hidden = false;
+}
+
+let lastAnswer;
+
+function showConnection(live) {
+  const since = lastAnswer ? ` since ${lastAnswer.toLocaleTimeString()}` : "";
+  update($("#connection"), [document.createTextNode(live ? "live" : `no answer${since}`)]);
+  $("#connection").dataset.tone = live ? "good" : "bad";
+  $("main").classList.toggle("stale", !live);
+  if (!live) document.title = `No answer – ${$("#node").textContent}`;
+}
+
+async function refresh() {
+  if (!document.hidden || !lastAnswer) {
+    const slow = setTimeout(showConnection, 10000, false); // a node that hangs keeps its connections open
+    try {
+      const response = await fetch("view.json", { signal: AbortSignal.timeout(60000) });
+      render(await response.json());
+      lastAnswer = new Date();
+      showConnection(true);
+    } catch {
+      showConnection(false);
+    }
+    clearTimeout(slow);
+  }
+  setTimeout(refresh, refreshMillis);
+}
+
+let pending; // the action about which the dialog asks
+
+function showResult(text, tone) {
+  $("#result").textContent = text;
+  $("#result").dataset.tone = tone;
+}
+
+$("#tables").addEventListener("click", event => {
+  if (!event.target.dataset.action) return;
+  pending = JSON.parse(event.target.dataset.action);
+  $("#question").textContent = pending.question;
+  $("#confirm").textContent = pending.label;
+  $("#confirm").hidden = $("#confirm").disabled = false;
+  $("#cancel").textContent = "Cancel";
+  showResult("", "");
+  $("dialog").showModal();
+});
+
+$("#cancel").addEventListener("click", () => $("dialog").close());
+
+async function send(action) {
+  const headers = { "Content-Type": "application/json" };
+  if ($("#token").value.trim()) headers.Authorization = `Bearer ${$("#token").value.trim()}`;
+  try {
+    const response = await fetch(`${action.path}?timeout=1m`, { method: "POST", headers, body: action.body });
+    return { status: response.status, ...await response.json() };
+  } catch (error) {
+    return { error: `No answer, so the outcome is unknown: ${error.message}` };
+  }
+}
+
+$("dialog form").addEventListener("submit", async event => {
+  event.preventDefault();
+  const action = pending;
+  $("#confirm").disabled = true;
+  $("#cancel").textContent = "Close"; // closing does not take the request back
+  showResult("Working…", "warn");
+  const result = await send(action);
+  if (action !== pending) return;
+  showResult(result.error ?? result.message, result.error ? "bad" : "good");
+  $("#confirm").disabled = false;
+  $("#confirm").hidden = !result.error;
+  $("dialog label").hidden = result.status !== 401;
+  if (result.status === 401) $("#token").focus();
+});
+
+refresh();

@@ -1,0 +1,80 @@
+package adminapi
+
+import (
+	"strings"
+	"testing"
+	"time"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func TestTexts(t *testing.T) {
+	for got, want := range map[string]string{
+		Printable("é\x1b[2J\n\u202e\xff\t"):    `é\x1b[2J; \u202e\xff\t`,
+		Name("node 1"):                         "node 1",
+		Name(" b"):                             `" b"`,
+		Names(strings.Split("abcdefghij", "")): "a, b, c, d, e, f, g, h and 2 more",
+		Number(-123456):                        "-123,456",
+		Count(1000, "entry"):                   "1,000 entries",
+		Bytes(uint64(1 << 63)):                 "8.0 EiB",
+		Age(-time.Hour):                        "0 s",
+		Age(50 * time.Hour):                    "2 days",
+	} {
+		require.Equal(t, want, got)
+	}
+}
+
+func TestSelect(t *testing.T) {
+	parts := []Part{{Name: "raft/state", Kind: KindRaft}, {Name: "raft/lease", Kind: KindRaft}, {Name: "lease", Kind: KindLeases}, {Name: "state", Kind: KindRaft}}
+	for name, want := range map[string][]int{"": {0, 1, 3}, "raft": {0, 1}, "lease": {1}, "state": {3}, "raf": nil} {
+		got, err := Select(parts, name, KindRaft)
+		require.Equal(t, want, got, name)
+		require.Equal(t, want == nil, err != nil)
+	}
+}
+
+// The view has only printable texts, whatever the names and errors are.
+func FuzzView(f *testing.F) {
+	f.Add("a\x1b]0;title\a\r\n\u202e\xff")
+	f.Fuzz(func(t *testing.T, s string) {
+		status := Status{
+			Node: s, Problems: []Problem{{Error, s, s}}, Ready: Answer{Reasons: []string{s}}, CanStop: Answer{OK: true, Unchecked: []string{s}},
+			Raft:       []Raft{{Name: s, Leader: s + "x", Members: []RaftMember{{Name: s, Voter: true, Healthy: true, State: s}}}},
+			Quorum:     []Quorum{{Name: s, Cluster: s, Members: []QuorumMember{{Name: s, Zone: s}}}},
+			PBFT:       []PBFT{{Name: s, Primary: s}},
+			Gossip:     []Gossip{{Name: s, Members: []GossipMember{{Name: s, State: s, Address: s}, {Name: s, State: Failed}}}},
+			Leases:     []Leases{{Name: s, Held: []Lease{{Name: s, Node: s}}}},
+			Queues:     []Queue{{Name: s, Topics: []Topic{{Name: s}, {Name: s, Groups: []Group{{Name: s, DeadLetters: 1}, {Name: s, Error: s}}}}}},
+			Replicated: []Replicated{{Name: s, Peers: []ReplicatedPeer{{Name: s, Error: s}}}},
+			Rings:      []Ring{{Name: s, Nodes: []RingNode{{Name: s, Zone: s}}}},
+			Caches:     []Cache{{Name: s}},
+			Balancers:  []Balancer{{Name: s, Backends: []Backend{{Name: s, Zone: s, State: s}}}},
+			Breakers:   []Breaker{{Name: s, State: s, Mode: s}},
+			Bulkheads:  []Bulkhead{{Name: s}},
+			Transports: []Transport{{Name: s, Peers: []Connection{{Name: s}}}},
+			Checks:     []Check{{Name: s, Error: s}},
+		}
+		view := status.View(10)
+		texts := []string{view.Node, view.Ready.Text, view.CanStop.Text, view.Problems[0].Part, view.Problems[0].Text}
+		for _, table := range view.Tables {
+			texts = append(texts, table.Title, table.Summary)
+			for _, row := range table.Rows {
+				require.Len(t, row.Cells, len(table.Columns))
+				for _, cell := range row.Cells {
+					texts = append(texts, cell.Text)
+				}
+				if row.Action != nil {
+					texts = append(texts, row.Action.Question)
+				}
+			}
+		}
+		for _, text := range texts {
+			require.True(t, utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }), "%q", text)
+		}
+	})
+}
