@@ -1,0 +1,137 @@
+package main
+
+import "context"
+
+// A command is a line of "parley -h".
+type command struct {
+	name    string // one or two words
+	args    string // optional ones are in brackets, and "..." repeats the last one
+	flags   string // besides -json, and besides those of the connection
+	remote  bool   // it talks to a node
+	run     func(a *app, ctx context.Context, args []string) error
+	summary string
+	details string
+}
+
+// constant: all commands, in the order of the help.
+var commands = []command{
+	{
+		name: "status", flags: "wait", remote: true, run: (*app).status,
+		summary: "show the problems and all parts of a node",
+		details: "With several addresses, it shows each node. The exit status is 3 if there are problems.",
+	},
+	{
+		name: "ready", flags: "wait", remote: true, run: (*app).ready,
+		summary: "ask whether a node has caught up and has a majority",
+		details: "With several addresses, it asks each node. The exit status is 3 if the answer is no.",
+	},
+	{
+		name: "can-stop", flags: "wait", remote: true, run: (*app).canStop,
+		summary: "ask whether the others keep their majority if this node stops now",
+		details: "The exit status is 3 if the answer is no. Stop only one node at a time.",
+	},
+	{
+		name: "members list", flags: "part", remote: true, run: (*app).listMembers,
+		summary: "show the members, the leaders and the lag",
+	},
+	{
+		name: "members add", args: "NODE", flags: "part learner zone weight yes", remote: true, run: (*app).addMember,
+		summary: "add a running node to the Raft groups or to a quorum store",
+		details: "It returns when the node has its data. In a Raft group, the node gets its vote only then.\n" +
+			"Without -part, it adds the node to all Raft groups. After a timeout, repeat the command.",
+	},
+	{
+		name: "members remove", args: "NODE", flags: "part yes", remote: true, run: (*app).removeMember,
+		summary: "remove a node, which may be down",
+		details: "Without -part, it removes the node from all Raft groups. It refuses to leave a group without a\n" +
+			"healthy majority. In a quorum store, it also takes back an addition that has not ended.",
+	},
+	{
+		name: "members leader", args: "NODE", flags: "part yes", remote: true, run: (*app).moveLeader,
+		summary: "make a voter the leader of the Raft groups",
+	},
+	{
+		name: "members promote", args: "NODE", flags: "part yes", remote: true, run: (*app).promote,
+		summary: "make a learner the only voter, and the present one a learner",
+		details: "This is for a primary with asynchronous replicas. Both nodes must be running.",
+	},
+	{
+		name: "members forget", args: "NODE", flags: "part", remote: true, run: (*app).forget,
+		summary: "make gossip forget a failed node that will not return",
+	},
+	{
+		name: "backup", args: "FILE", flags: "part stale yes", remote: true, run: (*app).backup,
+		summary: "save the state of a Raft group, or the keys of one node of a quorum store",
+		details: "FILE appears only when it is complete and synced. With FILE -, the backup goes to standard output.",
+	},
+	{
+		name: "lease list", args: "[PREFIX]", flags: "part", remote: true, run: (*app).listLeases,
+		summary: "show who holds which lease",
+	},
+	{
+		name: "lease revoke", args: "NAME", flags: "part yes", remote: true, run: (*app).revoke,
+		summary: "take a lease from its holder",
+	},
+	{
+		name: "queue list", args: "[TOPIC]", flags: "part", remote: true, run: (*app).listQueues,
+		summary: "show the backlogs of all groups",
+	},
+	{
+		name: "queue dead", args: "TOPIC GROUP [OFFSET]", flags: "part limit", remote: true, run: (*app).listDeadLetters,
+		summary: "show dead letters",
+		details: "The table has the beginning of each value. With -json, the values are whole.",
+	},
+	{
+		name: "queue redeliver", args: "TOPIC GROUP [OFFSET]", flags: "part", remote: true, run: (*app).redeliver,
+		summary: "give one or all dead letters to their group again",
+	},
+	{
+		name: "queue discard", args: "TOPIC GROUP [OFFSET]", flags: "part yes", remote: true, run: (*app).discard,
+		summary: "delete one or all dead letters",
+	},
+	{
+		name: "queue move", args: "TOPIC GROUP POSITION", flags: "part yes", remote: true, run: (*app).moveGroup,
+		summary: "make a group skip or repeat messages",
+		details: "POSITION is oldest, end, an offset, a time such as 2026-01-31T14:00:00Z, or an age such as 2h.",
+	},
+	{
+		name: "queue delete", args: "TOPIC [GROUP]", flags: "part yes", remote: true, run: (*app).deleteFromQueue,
+		summary: "delete a group, or a topic with all its groups",
+	},
+	{
+		name: "queue verify", args: "DIR", run: (*app).verifyQueue,
+		summary: "check the files of a queue, and say what a repair would lose",
+		details: "The exit status is 3 if there is damage.",
+	},
+	{
+		name: "queue repair", args: "DIR", flags: "yes", run: (*app).repairQueue,
+		summary: "replace damaged files by ones with all that can be read",
+		details: "It keeps each damaged file beside the new one.",
+	},
+	{
+		name: "wal verify", args: "DIR...", run: (*app).verifyLogs,
+		summary: "check Raft logs, and say which is the newest",
+		details: "The exit status is 3 if there is damage.",
+	},
+	{
+		name: "wal dump", args: "DIR", flags: "from limit", run: (*app).dumpLog,
+		summary: "print the entries of a Raft log",
+		details: "The table has the beginning of each command. With -json, the commands are whole.",
+	},
+	{
+		name: "wal recover", args: "DIR", flags: "yes", run: (*app).recoverLog,
+		summary: "make one node a new group, after a majority is lost for good",
+		details: "This can lose acknowledged commands. Follow docs/raft-operations.md.",
+	},
+	{
+		name: "wal restore", args: "FILE DIR", flags: "name group voters learners", run: (*app).restoreLog,
+		summary: "make the log of a new group from a backup",
+		details: "DIR must be empty. Do this for each member, with the same FILE, -voters and -learners.",
+	},
+	{
+		name: "certs", args: "[NODE...]", flags: "dir renew", run: (*app).certs,
+		summary: "make certificates for nodes, or show when they expire",
+		details: "Give each node its folder DIR/NODE. To add a node later, use the same DIR.\n" +
+			"Keep DIR/authority.key secret: anyone with it can impersonate any node.",
+	},
+}
