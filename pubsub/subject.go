@@ -74,7 +74,8 @@ func checkTokens(kind, s string) error {
 type node[T any] struct {
 	parent        *node[T]
 	token         string
-	subscriptions []*Subscription[T] // their patterns end at this node
+	subscriptions []*Subscription[T]  // their patterns end at this node
+	only          [1]*Subscription[T] // the array of subscriptions until there are two, to save a cache miss
 
 	// Most nodes have one child, and need no map.
 	anyToken, anySuffix *node[T]
@@ -88,10 +89,14 @@ func (n *node[T]) child(token string) *node[T] {
 		return n.anyToken
 	case token == anySuffix:
 		return n.anySuffix
-	case n.firstLiteral != nil && n.firstLiteral.token == token:
+	}
+	if child := n.otherLiterals[token]; child != nil {
+		return child
+	}
+	if n.firstLiteral != nil && n.firstLiteral.token == token {
 		return n.firstLiteral
 	}
-	return n.otherLiterals[token]
+	return nil
 }
 
 func (n *node[T]) addChild(child *node[T]) {
@@ -132,12 +137,16 @@ func (n *node[T]) add(pattern string, s *Subscription[T]) {
 		child := n.child(token)
 		if child == nil {
 			child = &node[T]{parent: n, token: strings.Clone(token)}
+			child.subscriptions = child.only[:0]
 			n.addChild(child)
 		}
 		n = child
 	}
 	s.node, s.index = n, len(n.subscriptions)
 	n.subscriptions = append(n.subscriptions, s)
+	if len(n.subscriptions) > 1 {
+		n.only[0] = nil
+	}
 }
 
 // remove deletes a subscription whose pattern ends at n, and the nodes that are then
