@@ -136,7 +136,12 @@ func (c *consumer[M]) endRuns(runs []*run, reason string) {
 var errGoexit = errors.New("the handler called runtime.Goexit")
 
 func (c *consumer[M]) runHandler(ctx context.Context, r *run, d *Delivery[M]) {
-	c.starting.Add(-1)
+	if c.starting.Add(-1) == 0 {
+		select {
+		case c.started <- struct{}{}:
+		default:
+		}
+	}
 	err := errGoexit
 	defer func() {
 		if p := recover(); p != nil {
