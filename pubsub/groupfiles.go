@@ -141,7 +141,7 @@ func (g *storedGroup) readJournal() (*group.State, error) {
 		if err != nil {
 			return nil, err
 		}
-		records = append(records, entry.Data)
+		records = append(records, slices.Clone(entry.Data))
 		if group.IsSnapshot(entry.Data) {
 			break
 		}
@@ -218,7 +218,8 @@ func (g *storedGroup) writeSnapshot() error {
 	return g.journal.DeleteBefore(offset)
 }
 
-// readMessage returns a message of the window. The caller must not change its data.
+// readMessage returns a message of the window. Its data is valid until the next read, and the
+// caller must not change it.
 func (g *storedGroup) readMessage(m group.Message) (store.Entry, error) {
 	if m.Letter == 0 {
 		return g.messageCursor.Get(m.Offset)

@@ -121,8 +121,13 @@ func (g *storedGroup) grant(now, wallClock int64, q *request, r *response) error
 			g.state.Drop(m.Offset)
 			continue
 		}
-		if !q.lease.Remote {
-			entry.Data = slices.Clone(entry.Data) // the handler may change it
+		if q.lease.Remote && r.page == nil {
+			r.page = g.topic.log.pages.Get().(*page)
+		}
+		if r.page != nil && granted+len(entry.Data) <= pageBytes {
+			entry.Data = append(r.page[granted:granted], entry.Data...)
+		} else {
+			entry.Data = slices.Clone(entry.Data)
 		}
 		if len(r.entries) == 1 { // more are likely to follow
 			r.entries, r.grants = slices.Grow(r.entries, min(q.room, 64)), slices.Grow(r.grants, min(q.room, 64))

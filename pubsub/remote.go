@@ -138,7 +138,8 @@ func checkBodies(topic string, bodies ...[]byte) error {
 //
 // Consume, Read, Follow and DeadLetters wait while that node is unreachable or restarts, until
 // their context ends. They pause for up to a second between attempts, and resume where they
-// were. They request only as many messages as they can take.
+// were. Consume requests only as many messages as it can start. Read and Follow stay at most
+// three responses of about 200 KiB, or of one larger message, ahead of their loop.
 //
 // The other calls make one attempt and return the error of the transport. If you repeat an
 // Append after transport.ErrUnreachable or a timeout, the message may be stored twice, unless it

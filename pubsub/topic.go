@@ -1,6 +1,7 @@
 package pubsub
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -125,7 +126,7 @@ func (t *topic) read(ctx context.Context, q *request) (r response, err error) {
 		if r.offset, err = t.resolve(q.from); err != nil {
 			return r, err
 		}
-		r.entries, err = t.messages.Read(r.offset, buffer)
+		r.entries, err = t.messages.Read(r.offset, cmp.Or(q.room, maxEntries), buffer)
 		if errors.Is(err, ErrDeleted) && q.from.offset == 0 {
 			continue // retention has just deleted the message, so resolve the position again
 		}

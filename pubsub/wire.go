@@ -64,10 +64,10 @@ type request struct {
 	bodies  [][]byte      // opAppendBatch
 	from    position      // the first message or dead letter
 	wait    time.Duration // how long opRead and opLease wait for a message
+	room    int           // how many messages opLease may return; since version 2 also opRead, unless it is 0
 
 	// opLease
 	lease  group.Request
-	room   int // how many messages the consumer can take
 	window int
 }
 
@@ -89,6 +89,9 @@ func (q *request) fields(c *codec.Codec) {
 	codec.Int(c, &q.from.offset)
 	codec.Int(c, &q.from.time)
 	codec.Int(c, &q.wait)
+	if q.op == opRead && q.version >= 2 {
+		codec.Bounded(c, &q.room, maxEntries)
+	}
 	if q.op != opLease {
 		return
 	}
@@ -121,7 +124,7 @@ type response struct {
 	more    bool // there is another page of topics, or of dead letters to remove
 }
 
-// A page is a buffer for the messages that a remote reader gets in one response.
+// A page is a buffer for the messages that a remote reader or consumer gets in one response.
 type page [pageBytes]byte
 
 // A grant describes the delivery of a leased message.

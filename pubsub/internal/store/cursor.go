@@ -13,15 +13,18 @@ const maxCursorBytes = 8 << 20
 type Cursor struct {
 	Store  *Store
 	blocks []cachedBlock // the latest is last
+	spares [][]byte      // the buffers of finished blocks
 }
 
 type cachedBlock struct {
 	entries  []Entry
+	buffer   []byte // has their data
 	bytes    int
 	finished bool // the latest Get was for its last entry
 }
 
-// Get returns an entry that has been synced. The caller must not change its data.
+// Get returns an entry that has been synced. Its data is valid until the next call of the Cursor,
+// and the caller must not change it.
 func (c *Cursor) Get(offset uint64) (Entry, error) {
 	b, err := c.blockOf(offset)
 	if err != nil {
@@ -52,30 +55,46 @@ func (c *Cursor) blockOf(offset uint64) (*cachedBlock, error) {
 			return b, nil
 		}
 	}
-	entries, err := c.Store.readBlocks(offset, 0, nil)
+	buffer := c.takeBuffer()
+	entries, err := c.Store.readBlocks(offset, 1, &buffer)
 	if err != nil {
 		return nil, err
 	}
 	if len(entries) == 0 {
 		return nil, fmt.Errorf("%w: %s ends before offset %d", ErrCorrupt, c.Store.config.Dir, offset)
 	}
-	c.add(entries)
+	c.add(entries, buffer)
 	return &c.blocks[len(c.blocks)-1], nil
 }
 
-func (c *Cursor) add(entries []Entry) {
+// takeBuffer removes the finished blocks, and returns a buffer that is no longer used, or nil.
+func (c *Cursor) takeBuffer() (buffer []byte) {
+	const maxSpares = 8
+	c.blocks = slices.DeleteFunc(c.blocks, func(b cachedBlock) bool {
+		if b.finished && len(c.spares) < maxSpares && cap(b.buffer) <= 2*blockSize {
+			c.spares = append(c.spares, b.buffer)
+		}
+		return b.finished
+	})
+	if last := len(c.spares) - 1; last >= 0 {
+		buffer = c.spares[last]
+		c.spares = slices.Delete(c.spares, last, last+1)
+	}
+	return buffer
+}
+
+func (c *Cursor) add(entries []Entry, buffer []byte) {
 	const entrySize = 72 // an Entry, and its record without the data
 	bytes := 0
 	for _, e := range entries {
 		bytes += entrySize + len(e.Data)
 	}
-	c.blocks = slices.DeleteFunc(c.blocks, func(b cachedBlock) bool { return b.finished })
 	firstKept := len(c.blocks)
 	for total := bytes; firstKept > 0 && total < maxCursorBytes; firstKept-- {
 		total += max(c.blocks[firstKept-1].bytes, blockSize)
 	}
-	c.blocks = append(slices.Delete(c.blocks, 0, firstKept), cachedBlock{entries: entries, bytes: bytes})
+	c.blocks = append(slices.Delete(c.blocks, 0, firstKept), cachedBlock{entries: entries, buffer: buffer, bytes: bytes})
 }
 
 // Release frees the blocks.
-func (c *Cursor) Release() { c.blocks = nil }
+func (c *Cursor) Release() { c.blocks, c.spares = nil, nil }

@@ -12,19 +12,21 @@ import (
 // readAheadBytes saves system calls when entries are read in sequence.
 const readAheadBytes = 200 << 10
 
-// Read returns the entry with this offset and some that follow it, or none if the entry does
-// not exist yet. The caller may keep and change them. Their data is in buffer if it fits.
-func (s *Store) Read(offset uint64, buffer []byte) ([]Entry, error) {
-	entries, err := s.readBlocks(offset, readAheadBytes, buffer)
+// Read returns from 1 to limit entries from an offset on, or none if the first does not exist
+// yet. The caller may keep and change them. Their data is in buffer if it fits.
+func (s *Store) Read(offset uint64, limit int, buffer []byte) ([]Entry, error) {
+	entries, err := s.readBlocks(offset, limit, &buffer)
 	if len(entries) == 0 {
 		return nil, err
 	}
-	return entries[offset-entries[0].Offset:], nil
+	entries = entries[offset-entries[0].Offset:]
+	return entries[:min(len(entries), limit)], nil
 }
 
-// readBlocks returns the entries of the block that has this offset, and of the blocks that begin
-// less than readAhead bytes after it. It stops at damage after the offset.
-func (s *Store) readBlocks(offset uint64, readAhead int64, buffer []byte) ([]Entry, error) {
+// readBlocks returns the entries of the blocks that have count entries from an offset on. It stops
+// after readAheadBytes, and at damage after the offset. The data is in buffer, which it replaces
+// if that is too small.
+func (s *Store) readBlocks(offset uint64, count int, buffer *[]byte) ([]Entry, error) {
 	if _, end := s.Bounds(); offset >= end {
 		return nil, nil
 	}
@@ -36,11 +38,11 @@ func (s *Store) readBlocks(offset uint64, readAhead int64, buffer []byte) ([]Ent
 	if err != nil {
 		return nil, s.preferErrDeleted(err, offset)
 	}
-	entries, err := s.readIndexed(f, x, offset, readAhead, buffer)
+	entries, err := s.readIndexed(f, x, offset, count, buffer)
 	if errors.Is(err, errNewDamage) {
 		var c *scan
 		if c, err = s.scan(f, s.fileAfter(f), nil); err == nil {
-			entries, err = s.readIndexed(f, c.index, offset, 0, nil)
+			entries, err = s.readIndexed(f, c.index, offset, 1, buffer)
 			entries = slices.DeleteFunc(entries, func(e Entry) bool { return e.Offset >= x.next }) // not synced
 		}
 	}
@@ -52,7 +54,7 @@ func (s *Store) readBlocks(offset uint64, readAhead int64, buffer []byte) ([]Ent
 
 var errNewDamage = errors.New("the file has changed since it was indexed")
 
-func (s *Store) readIndexed(f *file, x *index, offset uint64, readAhead int64, buffer []byte) ([]Entry, error) {
+func (s *Store) readIndexed(f *file, x *index, offset uint64, count int, buffer *[]byte) ([]Entry, error) {
 	if offset >= x.next {
 		_, next := s.Bounds()
 		if following := s.fileAfter(f); following != nil {
@@ -65,14 +67,15 @@ func (s *Store) readIndexed(f *file, x *index, offset uint64, readAhead int64, b
 	if from.damaged {
 		return nil, s.damaged(f, from.position, offset, x.blockOrEnd(i).offset)
 	}
-	for i < len(x.blocks) && !x.blocks[i].damaged && x.blocks[i].position < from.position+readAhead {
+	for i < len(x.blocks) && !x.blocks[i].damaged && x.blocks[i].offset-offset < uint64(count) && x.blocks[i].position < from.position+readAheadBytes {
 		i++
 	}
 	to := x.blockOrEnd(i)
-	data, err := s.readFileInto(buffer, f.number, from.position, to.position)
+	data, err := s.readFileInto(*buffer, f.number, from.position, to.position)
 	if err != nil {
 		return nil, err
 	}
+	*buffer = data
 	entries := make([]Entry, 0, to.offset-from.offset)
 	for next := from.offset; next < to.offset; {
 		payload, rest, ok := segment.CutRecord(data)
@@ -173,7 +176,7 @@ func (s *Store) searchOnce(time int64) (uint64, error) {
 		return f.first, nil
 	}
 	offset := x.blocks[i-1].offset
-	entries, err := s.readBlocks(offset, 0, nil)
+	entries, err := s.readBlocks(offset, 1, new([]byte))
 	if errors.Is(err, ErrCorrupt) {
 		return offset, nil // the damaged entry may have any time, so a reader must learn of it
 	}
