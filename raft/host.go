@@ -308,5 +308,8 @@ func (h *Host) handleRequest(ctx context.Context, from string, body []byte) ([]b
 	return appendResponse(nil, result, err), nil
 }
 
+// Service returns HostConfig.Service, or its default.
+func (h *Host) Service() string { return h.config.Service }
+
 // Transport returns the transport of the host.
 func (h *Host) Transport() transport.Transport { return h.config.Transport }

@@ -74,7 +74,7 @@
 // the TTL before you start a group again after raft.Recover, because it may have lost leases.
 //
 // Upgrade the nodes that store the leases before the others. Until then, calls that the
-// group does not know return raft.ErrVersion. Once a process has called Every or Once, these
+// group does not know return raft.ErrVersion or wait. Once a process has called Every or Once, these
 // nodes cannot go back to a release without the two.
 //
 // Leases are not reentrant. If the holder of a lease asks for it again, it waits for

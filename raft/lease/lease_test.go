@@ -224,3 +224,14 @@ func TestWatchingManyLeasesLosesNoLease(t *testing.T) {
 		require.NoError(t, held.Context().Err())
 	})
 }
+
+func TestAHostOnWhichNoClientLooksIsRefused(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		host, err := raft.NewHost(raft.HostConfig{Transport: w.Join("x"), Service: "other"})
+		require.NoError(t, err)
+		defer host.Close()
+		_, err = Start(host, Config{Storage: raft.NewMemoryStorage(), Voters: []string{"x"}})
+		require.ErrorIs(t, err, ErrInvalid)
+		require.ErrorContains(t, err, "HostConfig.Service")
+	})
+}

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/parley-go/parley/raft"
@@ -21,6 +23,9 @@ type member struct {
 	node      *raft.Node
 	started   chan struct{} // closed when node is set
 
+	logger         *slog.Logger // may be nil
+	obstacleLogged atomic.Bool  // see enableNewestFormat
+
 	ctx    context.Context // ends with close
 	cancel context.CancelFunc
 	ended  chan struct{} // closed when watchLeadership has returned
@@ -35,7 +40,7 @@ type member struct {
 func startMember(host *raft.Host, config Config) (*member, error) {
 	m := &member{
 		name: host.Transport().Local(), ttl: config.TTL, startedAt: time.Now(), ended: make(chan struct{}),
-		state: newState(), watches: watches{}, started: make(chan struct{}),
+		state: newState(), watches: watches{}, started: make(chan struct{}), logger: config.Logger,
 	}
 	if config.Backup != nil {
 		config.Backup = &delayedReader{config.Backup, config.TTL}

@@ -63,6 +63,9 @@ func (m *member) enableNewestFormat(ctx context.Context) (obstacle string, err e
 	}
 	if reason := m.checkMembers(ctx); reason != nil {
 		text := reason.Error()
+		if m.logger != nil && ctx.Err() == nil && m.obstacleLogged.CompareAndSwap(false, true) {
+			m.logger.Warn("the first job waits until all nodes of the group run, upgraded", "node", m.name, "reason", text)
+		}
 		return text[:min(len(text), maxObstacle)], ctx.Err()
 	}
 	_, err = m.node.Propose(ctx, (&command{kind: enableFormat, format: formatVersion}).append(nil))

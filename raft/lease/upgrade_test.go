@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"errors"
+	"io"
 	"strings"
 	"testing"
 	"time"
@@ -111,5 +112,19 @@ func TestFirstJobRunsWhileANodeIsDown(t *testing.T) {
 		ran, err := w.connect("l").Once(background, "job", time.Now(), doNothing)
 		require.NoError(t, err)
 		require.True(t, ran)
+	})
+}
+
+func TestEveryWaitsForANodeThatHasNeverAnswered(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		require.NoError(t, w.of("a").Node().Reconfigure(background, raft.Membership{Voters: group, Learners: []string{"late"}}))
+		l, ended := w.connect("l"), make(chan error, 1)
+		go func() {
+			ended <- l.Every(background, "job", time.Hour, func(context.Context, time.Time, Token) error { return io.EOF })
+		}()
+		time.Sleep(5 * testTTL)
+		require.Empty(t, ended)
+		require.NoError(t, w.of("a").Node().Remove(background, "late"))
+		require.Equal(t, io.EOF, <-ended)
 	})
 }
