@@ -80,6 +80,7 @@ func waitReady(t *testing.T, s *server.Server) {
 }
 
 func TestAClusterGrowsAndRestartsWithoutAFailedCommand(t *testing.T) {
+	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	certs := certificates(t, "a", "b", "c")
@@ -132,6 +133,7 @@ func TestAClusterGrowsAndRestartsWithoutAFailedCommand(t *testing.T) {
 }
 
 func TestCloseFinishesRequestsBeforeTasks(t *testing.T) {
+	t.Parallel()
 	s := startAlone(t)
 	waitReady(t, s)
 	entered, taskEnded := make(chan struct{}), make(chan struct{})
@@ -165,6 +167,7 @@ func TestCloseFinishesRequestsBeforeTasks(t *testing.T) {
 }
 
 func TestTheProbeFailsWhileTheServerDrains(t *testing.T) {
+	t.Parallel()
 	s := startAlone(t, "-drain-delay", "2s")
 	waitReady(t, s)
 	addr := s.Serve("127.0.0.1:0", nil)
@@ -181,6 +184,7 @@ type brokenMachine struct{ counter }
 func (*brokenMachine) Apply([]raft.Command) error { return io.ErrShortWrite }
 
 func TestRunReturnsFailures(t *testing.T) {
+	t.Parallel()
 	s := startAlone(t)
 	s.Go(func(context.Context) error { return io.ErrNoProgress })
 	require.ErrorIs(t, s.Run(t.Context()), io.ErrNoProgress)
@@ -198,6 +202,7 @@ func TestRunReturnsFailures(t *testing.T) {
 }
 
 func TestProposeRenewsItsSession(t *testing.T) {
+	t.Parallel()
 	s := startAlone(t)
 	_, err := s.Propose(t.Context(), nil)
 	require.NoError(t, err)
@@ -218,6 +223,7 @@ func TestProposeRenewsItsSession(t *testing.T) {
 }
 
 func TestMistakesAreErrorsAtTheStart(t *testing.T) {
+	t.Parallel()
 	running := startAlone(t)
 	seed := running.Transport.Addr().String()
 	for reason, args := range map[string][]string{
