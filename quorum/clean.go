@@ -6,11 +6,12 @@ import (
 	"slices"
 
 	"github.com/parley-go/parley/quorum/internal/core"
+	"github.com/parley-go/parley/quorum/internal/hashtree"
 	"github.com/parley-go/parley/quorum/internal/placement"
 )
 
-// A cleaner removes the records that a node no longer needs: purged tombstones, and
-// keys that other nodes own now. Package core says when that is safe.
+// A cleaner removes the records that a node no longer needs: purged tombstones, expired
+// values, and keys that other nodes own now. Package core says when that is safe.
 type cleaner struct {
 	state    *stateKeeper
 	records  *records
@@ -56,56 +57,78 @@ func (c *cleaner) needsPass(s *core.State) bool {
 	return c.last.HasForeign && allUp
 }
 
-// removeRecords makes one pass over the index.
-func (c *cleaner) removeRecords(ctx context.Context, s *core.State) (core.CleanFinished, error) {
-	v, marks := s.View(), s.Marks()
-	result := core.CleanFinished{Began: s}
-	if !s.IsMember() && !v.Siblings { // a node that was removed from a Store keeps its data
-		result.HasOld = true
+// removeRecords makes one pass over the records that may go.
+func (c *cleaner) removeRecords(ctx context.Context, s *core.State) (result core.CleanFinished, err error) {
+	result = core.CleanFinished{Began: s, HasOld: true}
+	if !s.IsMember() && !s.View().Siblings { // a node that was removed from a Store keeps its data
 		return result, nil
 	}
-	for page := range c.records.index.pages {
-		var tombstones, foreign []string
-		for _, e := range page {
-			switch {
-			case !v.Owns(e.Key):
-				foreign = append(foreign, e.Key)
-			case marks.IsPurged(e.Time, e.Deleted):
-				tombstones = append(tombstones, e.Key)
-			case e.Time < marks.Purged:
-				result.HasOld = true
-			}
-		}
-		kept := make([]bool, len(foreign))
-		err := errors.Join(
-			inParallel(tombstones, func(_ int, key string) error { return c.removeTombstone(ctx, marks, key) }),
-			callInParallel(foreign, func(i int, key string) (err error) {
-				kept[i], err = c.handOver(ctx, v, key)
-				return err
-			}),
-			ctx.Err(),
-		)
-		if err != nil {
-			return result, err
-		}
-		if slices.Contains(kept, true) {
-			result.HasOld, result.HasForeign = true, s.IsMember() // a node that was removed does not try again
-		}
+	if err := c.removePurged(ctx, s); err != nil {
+		return result, err
 	}
-	return result, nil
+	kept, err := c.handOverForeign(ctx, s.View())
+	if err != nil {
+		return result, err
+	}
+	result.HasForeign = kept && s.IsMember() // a node that was removed does not try again
+	if !kept && s.Marks().IsOutdated() {
+		result.HasOld, err = c.hasRecordBefore(ctx, s.Marks().Purged)
+	}
+	return result, err
 }
 
-func (c *cleaner) removeTombstone(ctx context.Context, marks core.Marks, key string) error {
+// removePurged removes the tombstones and expired values that all members have seen for long enough.
+func (c *cleaner) removePurged(ctx context.Context, s *core.State) error {
+	for page, err := range c.records.index.Ended(s.Marks().Purged) {
+		page = slices.DeleteFunc(page, func(e hashtree.Entry) bool { return !s.View().Owns(e.Key) })
+		removeErr := inParallel(page, func(_ int, e hashtree.Entry) error { return c.removeIfPurged(ctx, s.Marks(), e.Key) })
+		if err := errors.Join(err, removeErr, ctx.Err()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *cleaner) removeIfPurged(ctx context.Context, marks core.Marks, key string) error {
+	counter := &c.stats.tombstonesRemoved
 	_, removed, err := c.records.update(ctx, key, func(old Record) (Record, error) {
-		if !marks.IsPurged(old.Version.Time, old.Deleted) {
+		if !c.state.clock.mayRemove(marks, old) {
 			return old, nil // written again
+		}
+		if !old.Deleted {
+			counter = &c.stats.expiredRemoved
 		}
 		return Record{}, nil
 	})
 	if removed {
-		c.stats.tombstonesRemoved.Add(1)
+		counter.Add(1)
 	}
 	return err
+}
+
+// handOverForeign hands over all keys that other nodes own, and reports whether it has kept some.
+func (c *cleaner) handOverForeign(ctx context.Context, v *placement.View) (keptAny bool, err error) {
+	for page, err := range hashtree.Pages(c.records.index, v.Foreign) {
+		kept := make([]bool, len(page))
+		handOverErr := callInParallel(page, func(i int, e hashtree.Entry) (err error) {
+			kept[i], err = c.handOver(ctx, v, e.Key)
+			return err
+		})
+		if err := errors.Join(err, handOverErr, ctx.Err()); err != nil {
+			return true, err
+		}
+		keptAny = keptAny || slices.Contains(kept, true)
+	}
+	return keptAny, nil
+}
+
+func (c *cleaner) hasRecordBefore(ctx context.Context, t int64) (bool, error) {
+	for page, err := range hashtree.Pages(c.records.index, hashtree.From(0)) {
+		if err := errors.Join(err, ctx.Err()); err != nil || slices.ContainsFunc(page, func(e hashtree.Entry) bool { return e.Time < t }) {
+			return true, err
+		}
+	}
+	return false, nil
 }
 
 // handOver makes sure that the owners have the record of a key, and deletes it if all do.

@@ -3,6 +3,7 @@ package quorum
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -69,7 +70,11 @@ func (c *copier) step(ctx context.Context, ranges []remoteRange) (children []rem
 	defer c.takeTurn(ctx)()
 	var different []hashtree.Prefix
 	for _, r := range ranges {
-		if c.records.index.sum(r.Clip(c.shared)) == r.sum {
+		sum, err := c.records.index.Sum(r.Clip(c.shared))
+		if err != nil {
+			return nil, err
+		}
+		if sum == r.sum {
 			c.addProgress(r.Share())
 		} else {
 			different = append(different, r.Prefix)
@@ -84,7 +89,11 @@ func (c *copier) step(ctx context.Context, ranges []remoteRange) (children []rem
 		}
 		for _, s := range summaries {
 			if len(s.answer.Sums) == 0 || s.question.Depth == hashtree.MaxDepth {
-				wanted, share = append(wanted, c.wantedEntries(s.question, s.answer.Entries)...), share+s.question.Share()
+				discarded, err := c.entriesToDiscard(s.question, s.answer.Entries)
+				if err != nil {
+					return nil, err
+				}
+				wanted, share = append(append(wanted, s.answer.Entries...), discarded...), share+s.question.Share()
 				continue
 			}
 			for _, i := range c.from.random.Perm(hashtree.FanOut) { // rounds that run side by side then rarely meet
@@ -100,19 +109,19 @@ func (c *copier) addProgress(share float64) {
 	c.from.percent.Store(int32(100 * c.done))
 }
 
-// wantedEntries returns the peer's entries of a range, and an empty one for each key that
-// only this node has and must discard.
-func (c *copier) wantedEntries(p hashtree.Prefix, theirs []hashtree.Entry) []hashtree.Entry {
+// entriesToDiscard returns an empty entry for each key of a range that only this node has and
+// must discard. theirs are the entries of the peer.
+func (c *copier) entriesToDiscard(p hashtree.Prefix, theirs []hashtree.Entry) (empty []hashtree.Entry, err error) {
 	if !c.began.Marks().IsOutdated() {
-		return theirs
+		return nil, nil
 	}
-	wanted := theirs
-	for _, e := range c.records.index.list(p.Clip(c.shared)) {
+	own, err := c.records.index.List(p.Clip(c.shared), math.MaxInt)
+	for _, e := range own {
 		if c.began.MustDiscard(c.from.name, e.Key, e.Time) && !slices.ContainsFunc(theirs, func(f hashtree.Entry) bool { return f.Key == e.Key }) {
-			wanted = append(wanted, hashtree.Entry{Key: e.Key})
+			empty = append(empty, hashtree.Entry{Key: e.Key})
 		}
 	}
-	return wanted
+	return empty, err
 }
 
 // fetch copies the records that differ from the wanted ones, which are a share of all hashes.
@@ -121,8 +130,8 @@ func (c *copier) fetch(ctx context.Context, wanted []hashtree.Entry, share float
 		began, before := time.Now(), len(wanted)
 		var batch []hashtree.Entry
 		for ; len(wanted) > 0 && len(batch) < c.fetching.capacity(); wanted = wanted[1:] {
-			if e := wanted[0]; c.records.index.get(e.Key).Digest != e.Digest {
-				batch = append(batch, e)
+			if own, err := c.records.index.Get(wanted[0].Key); err != nil || own.Digest != wanted[0].Digest {
+				batch = append(batch, wanted[0])
 			}
 		}
 		fetched, rest, err := askForPages(ctx, &c.fetching, batch, c.askForRecords)

@@ -94,10 +94,10 @@ func (r *records) markDamaged(key string, cause error) {
 	if r.damaged.has(key) {
 		return
 	}
-	entry := r.index.get(key)
+	entry := r.entry(key)
 	r.damaged.set(key, damage{entry: entry, since: time.Now()})
 	if entry.Key == "" { // peers must see that there is a record
-		r.index.set(key, digestOf(key, Record{}), 0, false)
+		r.memory.set(key, entryOf(key, Record{}))
 	}
 	r.logger.Error("quorum: a record is damaged, and will be fetched from the other owners", "key", key, "err", cause)
 	r.onDamage()
@@ -201,9 +201,9 @@ func (h *healer) replace(ctx context.Context, key string, v *placement.View, rec
 		return core.ErrViewChanged
 	case lost:
 		h.records.damaged.set(key, damage{lost: true})
-		h.records.index.remove(key)
+		h.records.setIndex(key, Record{})
 		return nil
-	case !v.Owns(key) || s.Marks().IsPurged(record.Version.Time, record.Deleted):
+	case !v.Owns(key) || h.state.clock.mayRemove(s.Marks(), record):
 		record = Record{}
 	}
 	return h.records.write(key, record)

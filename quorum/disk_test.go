@@ -45,6 +45,8 @@ func (d *diskFaults) check(key string) error {
 	return nil
 }
 
+func (faultyDisk) KeepsExpires() bool { return true }
+
 func (d faultyDisk) Get(key string) (quorum.Record, error) {
 	stall(&d.readDelay)
 	if err := d.check(key); err != nil {

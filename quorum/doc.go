@@ -16,6 +16,9 @@
 //	version, err := store.Put(ctx, "user:42", value, quorum.Version{})
 //	result, err := store.Get(ctx, "user:42")
 //
+// [Store.PutUntil] writes a value that expires, [Store.List] lists keys by prefix, and
+// [Store.Export] and [Store.Import] move all values to another cluster.
+//
 // # Choosing a store
 //
 //   - [Store] always returns the newest value, and stops working in a minority.
@@ -50,15 +53,14 @@
 //     the first read or write succeeds.
 //   - [Store.Reconfigure] adds and removes members while reads and writes go on.
 //   - Replicas compare their keys every second and copy what they have missed. For
-//     this, a node keeps each of its keys in memory, with about 80 bytes more.
+//     this, a node keeps each of its keys in memory, with about 110 bytes more.
 //   - A deleted key takes space for an hour, and for as long as any member is down.
 //     Remove members that are gone for good.
 //   - If W or more replicas of a key have lost their data, or a node has run with an old
 //     disk, a disk that returns later keeps all values that the cluster may have lost.
 //     Some of these may be values that were deleted meanwhile.
 //   - Alert on Status.Err. See docs/quorum-operations.md for backups and changes.
-//   - There are no transactions over several keys, no listing of keys and no
-//     expiry. Values have at most [MaxValue] bytes.
+//   - There are no transactions over several keys. Values have at most [MaxValue] bytes.
 //
 // The algorithm is ABD (Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in
 // Message-Passing Systems", 1995) with several writers (Lynch and Shvartsman,

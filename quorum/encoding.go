@@ -3,9 +3,8 @@ package quorum
 import (
 	"fmt"
 
-	"github.com/cespare/xxhash/v2"
-
 	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/quorum/internal/hashtree"
 )
 
 // A message encodes or decodes some fields.
@@ -14,7 +13,7 @@ type message = func(c *codec.Codec)
 // nothing is an empty message.
 func nothing(*codec.Codec) {}
 
-// format1 is the first byte of a stored Version, Record or Session.
+// format1 is the first byte of a stored Version or Session.
 func format1(c *codec.Codec) { c.Format(1, 1) }
 
 func encode(parts ...message) []byte { return appendEncoded(make([]byte, 0, 128), parts...) }
@@ -59,19 +58,54 @@ func (v *Version) code(c *codec.Codec) {
 	codec.String(c, &v.Node, maxName)
 }
 
+// A recordKind follows the version of a record. Release 2 refuses expiringRecord as corrupt.
+type recordKind uint8
+
+const (
+	plainRecord recordKind = iota
+	deletedRecord
+	expiringRecord // is followed by Expires
+)
+
 func (r *Record) code(c *codec.Codec) {
 	r.Version.code(c)
-	codec.StrictBool(c, &r.Deleted)
+	codeRecordKind(c, &r.Deleted, &r.Expires)
 	codec.CopiedBytes(c, &r.Value, maxRecord)
 }
 
-// digestOf returns the hash by which nodes compare their records of a key.
-func digestOf(key string, r Record) uint64 {
-	c := codec.Codec{Data: make([]byte, 0, 64+len(key))}
-	value := xxhash.Sum64(r.Value)
-	codeKey(&c, &key)
-	r.Version.code(&c)
-	codec.StrictBool(&c, &r.Deleted)
-	codec.Fixed(&c, &value)
-	return xxhash.Sum64(c.Data)
+func codeRecordKind(c *codec.Codec, deleted *bool, expires *int64) {
+	kind := plainRecord
+	if *deleted {
+		kind = deletedRecord
+	} else if *expires != 0 {
+		kind = expiringRecord
+	}
+	if codec.Bounded(c, &kind, expiringRecord); c.Decoding {
+		*deleted = kind == deletedRecord
+	}
+	if kind == expiringRecord {
+		codec.Bounded(c, expires, maxTime)
+		c.Require(*expires != 0)
+	}
 }
+
+// codeStored encodes a record in format 2 if it expires, and otherwise in format 1.
+func (r *Record) codeStored(c *codec.Codec) {
+	if r.Expires == 0 {
+		c.Version = 1
+	}
+	c.Format(1, 2)
+	r.code(c)
+	c.Require((c.Version == 2) == (r.Expires != 0))
+}
+
+// entryOf returns the entry of a record in the index.
+func entryOf(key string, r Record) hashtree.Entry {
+	v := r.Version.normalized()
+	return hashtree.NewEntry(key, hashtree.Record{
+		Time: v.Time, Logical: v.Logical, Nonce: v.Nonce, Node: v.Node, Deleted: r.Deleted, Value: r.Value, Expires: r.Expires,
+	})
+}
+
+// digestOf returns the hash by which nodes compare their records of a key.
+func digestOf(key string, r Record) uint64 { return entryOf(key, r).Digest }

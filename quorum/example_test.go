@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"slices"
+	"time"
 
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/ring"
@@ -330,4 +331,44 @@ func ExampleSiblings() {
 	// Output:
 	// ["bread" "milk"]
 	// ["bread,milk"]
+}
+
+func ExampleStore_List() {
+	stores, stop := startStores()
+	defer stop()
+	ctx := context.Background()
+	for _, key := range []string{"user:2", "order:7", "user:1", "user:3"} {
+		if _, err := stores["a"].Put(ctx, key, []byte("value"), quorum.Version{}); err != nil {
+			log.Fatal(err)
+		}
+	}
+	for r := (quorum.Range{Prefix: "user:", Limit: 2}); ; {
+		keys, next, err := stores["b"].List(ctx, r)
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(keys)
+		if r.After = next; next == "" {
+			break
+		}
+	}
+	// Output:
+	// [user:1 user:2]
+	// [user:3]
+}
+
+func ExampleStore_PutUntil() {
+	stores, stop := startStores()
+	defer stop()
+	ctx := context.Background()
+	for _, lifetime := range []time.Duration{time.Hour, -time.Second} {
+		if _, err := stores["a"].PutUntil(ctx, "session:42", []byte("Ada"), time.Now().Add(lifetime), quorum.Version{}); err != nil {
+			log.Fatal(err)
+		}
+		value, err := stores["b"].Get(ctx, "session:42")
+		fmt.Printf("%q %v\n", value.Siblings, err)
+	}
+	// Output:
+	// ["Ada"] <nil>
+	// [] <nil>
 }

@@ -36,7 +36,8 @@ func TestStoredValuesAreFrozen(t *testing.T) {
 	}
 	version := Version{Time: 300, Logical: 2, Node: "ab", Nonce: 7}
 	requireGolden(t, "testdata/release1/version.golden", line(version.MarshalBinary()))
-	requireGolden(t, "testdata/release2/record.golden", line(Record{version, true, []byte("value")}.MarshalBinary()))
+	requireGolden(t, "testdata/release2/record.golden", line(Record{Version: version, Deleted: true, Value: []byte("value")}.MarshalBinary()))
+	requireGolden(t, "testdata/release3/record.golden", line(Record{Version: version, Value: []byte("value"), Expires: 400}.MarshalBinary()))
 
 	var session Session
 	session.end(session.begin("key"), version)

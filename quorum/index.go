@@ -1,73 +1,78 @@
 package quorum
 
 import (
-	"math"
+	"iter"
+	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/parley-go/parley/quorum/internal/hashtree"
 	"github.com/parley-go/parley/ring"
 )
 
-// An index is a hashtree.Tree that is safe for concurrent use.
-type index struct {
-	mu     sync.RWMutex
-	tree   hashtree.Tree // guarded by mu
-	newest atomic.Int64  // the highest Time so far; written under mu
+// An indexedStorage changes its own index with every Put and Delete, so that a node keeps no
+// keys in memory and does not scan.
+type indexedStorage interface {
+	Index() hashtree.Index
 }
 
-func (x *index) set(key string, digest uint64, t int64, deleted bool) {
+// A memoryIndex is the hashtree.Index of all other Storages. It never fails.
+type memoryIndex struct {
+	mu   sync.RWMutex
+	tree hashtree.Tree // guarded by mu
+}
+
+// set replaces the entry of a key. The zero Entry removes it. set does nothing if x is nil.
+func (x *memoryIndex) set(key string, e hashtree.Entry) {
+	if x == nil {
+		return
+	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.tree.Set(key, digest, t, deleted)
-	x.newest.Store(max(x.newest.Load(), min(t, maxTime)))
+	x.tree.Set(key, e)
 }
 
-func (x *index) remove(key string) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	x.tree.Remove(key)
-}
-
-func (x *index) get(key string) hashtree.Entry {
+func (x *memoryIndex) Get(key string) (hashtree.Entry, error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return x.tree.Get(key)
+	return x.tree.Get(key), nil
 }
 
-func (x *index) counts() (keys, tombstones int) {
+func (x *memoryIndex) Totals() hashtree.Totals {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return x.tree.Counts()
+	return x.tree.Totals()
 }
 
-func (x *index) sum(spans []ring.Span) uint64 {
+func (x *memoryIndex) Sum(spans []ring.Span) (uint64, error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return x.tree.Sum(spans)
+	return x.tree.Sum(spans), nil
 }
 
-func (x *index) list(spans []ring.Span) []hashtree.Entry {
+func (x *memoryIndex) List(spans []ring.Span, limit int) ([]hashtree.Entry, error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return x.tree.List(spans, math.MaxInt)
+	return x.tree.List(spans, limit), nil
 }
 
-func (x *index) summarize(p hashtree.Prefix, spans []ring.Span) hashtree.Summary {
+func (x *memoryIndex) ListKeys(prefix, from string, limit int) ([]hashtree.Entry, error) {
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	return x.tree.Summarize(p, spans)
+	return x.tree.ListKeys(prefix, from, limit), nil
 }
 
-// pages yields all entries, some at a time. The index may change in between.
-func (x *index) pages(yield func([]hashtree.Entry) bool) {
-	for start := uint64(0); ; {
-		x.mu.RLock()
-		page, next := x.tree.Page(start)
-		x.mu.RUnlock()
-		if !yield(page) || next == 0 {
-			return
+func (x *memoryIndex) Ended(before int64) iter.Seq2[[]hashtree.Entry, error] {
+	return func(yield func([]hashtree.Entry, error) bool) {
+		for page, err := range hashtree.Pages(x, hashtree.From(0)) {
+			page = slices.DeleteFunc(page, func(e hashtree.Entry) bool {
+				end, ok := e.End()
+				return !ok || end >= before
+			})
+			if !yield(page, err) {
+				return
+			}
 		}
-		start = next
 	}
 }
+
+func (*memoryIndex) Err() error { return nil }

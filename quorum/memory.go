@@ -25,6 +25,9 @@ func (m *Memory) Len() int {
 	return len(m.records)
 }
 
+// KeepsExpires reports true; see [Storage].
+func (m *Memory) KeepsExpires() bool { return true }
+
 // Get returns the record of key. The error is always nil.
 func (m *Memory) Get(key string) (Record, error) {
 	m.mu.RLock()

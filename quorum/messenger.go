@@ -73,7 +73,10 @@ func (m *messenger) exchange(ctx context.Context, to string, q request, reply me
 	var data []byte
 	var h header
 	send := func(format uint8) {
-		h = newHeader(format, q.kind, q.view.ID, m.state.load().Cluster())
+		if h = newHeader(format, q.kind, q.view.ID, m.state.load().Cluster()); !h.isKnown() {
+			data, err = nil, errOldRelease
+			return
+		}
 		encoded := appendEncoded(make([]byte, 0, 96+q.size), h.code, q.body)
 		data, err = m.config.Transport.Call(ctx, to, m.config.Service, encoded)
 		size += len(encoded) + len(data)

@@ -20,8 +20,9 @@ import (
 )
 
 const (
-	stallTime = 120 * time.Millisecond  // of a write to a stalled disk; longer than Config.Timeout
-	purgeTime = 1200 * time.Millisecond // after which a healthy cluster has usually removed a tombstone
+	stallTime  = 120 * time.Millisecond  // of a write to a stalled disk; longer than Config.Timeout
+	purgeTime  = 1200 * time.Millisecond // after which a healthy cluster has usually removed a tombstone
+	expiryTime = 30 * time.Millisecond
 )
 
 // An operator runs a cluster and makes mistakes, while one client writes. Many mistakes lose
@@ -73,10 +74,12 @@ func (o *operator) run() {
 		}
 		o.write(2)
 		mistakes[o.random.IntN(len(mistakes))]()
+		o.checkList(o.anyNode())
 		time.Sleep(time.Duration(o.random.Int64N(int64(300 * time.Millisecond))))
 	}
 	if o.settle() {
 		o.checkReads()
+		o.checkList("a")
 	}
 }
 
@@ -140,9 +143,15 @@ func (o *operator) send(via, key, value string) (err error) {
 		}
 		return o.carts[via].Put(ctx, key, []byte(value), seen)
 	}
-	if value == "" {
+	switch expires := o.writes%2 == 1; {
+	case value == "" && expires: // has the effect of a deletion
+		_, err = o.stores[via].PutUntil(ctx, key, []byte("<expired>"), time.Now().Add(expiryTime), quorum.Version{})
+		time.Sleep(expiryTime)
+	case value == "":
 		_, err = o.stores[via].Delete(ctx, key, quorum.Version{})
-	} else {
+	case expires:
+		_, err = o.stores[via].PutUntil(ctx, key, []byte(value), time.Now().Add(time.Hour), quorum.Version{})
+	default:
 		_, err = o.stores[via].Put(ctx, key, []byte(value), quorum.Version{})
 	}
 	return err
@@ -198,7 +207,20 @@ func (o *operator) takeBackup(name string) *quorum.Memory {
 func (o *operator) startWithEmptyDisks() {
 	names := o.some()
 	o.logf("empty disks for %v", names)
+	all := len(names) == len(o.nodes)
+	withData := slices.DeleteFunc(slices.Clone(names), func(name string) bool { return o.storages[name].Len() == 0 })
 	o.useForAWhile(names, false, func(string) *quorum.Memory { return quorum.NewMemory() })
+	if !all || o.siblings { // a hint may reach either cluster
+		return
+	}
+	written := fmt.Sprintf("<value %d>", o.writes) // to the new cluster
+	for _, name := range withData {
+		for e := range o.storages[name].Scan() {
+			if string(e.Record.Value) == written {
+				o.T().Errorf("invariant %q: the real disk of %s has %s", "clusters do not mix", name, written)
+			}
+		}
+	}
 }
 
 func (o *operator) startWithOldDisks() {
@@ -382,6 +404,24 @@ func (o *operator) checkReads() {
 		for _, k := range o.deleted {
 			o.requireRead("deleted values stay deleted", k, func(got string) bool { return got == "" })
 		}
+	}
+}
+
+// checkList checks the list of an intact Store, unless there are too few members for one.
+func (o *operator) checkList(via string) {
+	if !o.intact || o.siblings {
+		return
+	}
+	keys, err := listAll(o.stores[via], quorum.Range{Limit: 1 + o.random.IntN(8)})
+	if err != nil {
+		require.ErrorIs(o.T(), err, quorum.ErrQuorum)
+		return
+	}
+	const invariant = `invariant "a list has the keys with a value"`
+	require.IsIncreasing(o.T(), keys, invariant)
+	require.Subset(o.T(), keys, slices.Collect(maps.Keys(o.liveValues())), invariant)
+	for _, k := range o.deleted {
+		require.NotContains(o.T(), keys, k, invariant)
 	}
 }
 

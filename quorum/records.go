@@ -11,12 +11,15 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/parley-go/parley/quorum/internal/hashtree"
 )
 
 // records keeps a Storage and its index equal. It is safe for concurrent use.
 type records struct {
 	storage  Storage
-	index    index
+	index    hashtree.Index
+	memory   *memoryIndex // the index, or nil for an indexedStorage
 	damaged  damagedKeys
 	failures atomic.Uint64         // updates that have failed
 	writeErr atomic.Pointer[error] // of the latest write to storage; nil if it succeeded
@@ -34,11 +37,28 @@ type keyLock struct {
 }
 
 func newRecords(storage Storage, logger *slog.Logger) *records {
-	return &records{storage: storage, logger: logger, updates: map[string]keyLock{}, onDamage: func() {}}
+	r := &records{storage: storage, logger: logger, updates: map[string]keyLock{}, onDamage: func() {}}
+	if indexed, ok := storage.(indexedStorage); ok {
+		r.index = indexed.Index()
+	} else {
+		r.memory = &memoryIndex{}
+		r.index = r.memory
+	}
+	return r
 }
 
-// scan builds the index. It reports whether unknown records may be missing.
+// scan builds the index, unless the Storage has one. It reports whether unknown records may be missing.
 func (r *records) scan() (incomplete bool, err error) {
+	if r.memory == nil {
+		for _, err = range r.storage.Scan() { // a loss is the first thing that Scan yields
+			break
+		}
+		if errors.Is(err, ErrCorrupt) {
+			r.logger.Error("quorum: the storage is damaged", "err", err)
+			return true, nil
+		}
+		return false, err
+	}
 	var lastKey string
 	for entry, scanErr := range r.storage.Scan() {
 		switch lastKey, err = entry.Key, scanErr; {
@@ -61,15 +81,21 @@ func (r *records) scan() (incomplete bool, err error) {
 
 func (r *records) setIndex(key string, record Record) {
 	if record.Version.IsZero() {
-		r.index.remove(key)
-	} else {
-		r.index.set(key, digestOf(key, record), record.Version.Time, record.Deleted)
+		r.memory.set(key, hashtree.Entry{})
+	} else if r.memory != nil {
+		r.memory.set(key, entryOf(key, record))
 	}
 }
 
+// entry returns the entry of a key, or the zero Entry if there is none or it cannot be read.
+func (r *records) entry(key string) hashtree.Entry {
+	e, _ := r.index.Get(key)
+	return e
+}
+
 func (r *records) isEmpty() bool {
-	keys, tombstones := r.index.counts()
-	return keys+tombstones+r.damaged.len() == 0
+	totals := r.index.Totals()
+	return totals.Keys+totals.Tombstones+r.damaged.len() == 0
 }
 
 // get returns the record of a key. It waits for an update in progress, because the
@@ -115,7 +141,7 @@ func (r *records) read(key string) (Record, error) {
 
 // isMissing reports whether the Storage has returned no record for a key that it should have.
 func (r *records) isMissing(key string, record Record) bool {
-	return record.Version.IsZero() && r.index.get(key).Key != ""
+	return record.Version.IsZero() && r.entry(key).Key != ""
 }
 
 // update replaces the record of a key by the result of change, and returns it. The zero
@@ -144,9 +170,12 @@ func (r *records) update(ctx context.Context, key string, change func(old Record
 
 // write stores a record. The caller has locked the key.
 func (r *records) write(key string, record Record) (err error) {
-	if record.Version.IsZero() {
+	switch {
+	case record.Version.IsZero():
 		err = r.storage.Delete(key)
-	} else {
+	case record.Expires != 0 && !keepsExpires(r.storage):
+		err = errStorageDropsExpires
+	default:
 		err = r.storage.Put(key, record)
 	}
 	if r.reportWrite(err) != nil {

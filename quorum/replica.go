@@ -15,6 +15,7 @@ type received struct {
 	header
 	key          keyRequest
 	repair       repairRequest
+	list         Range
 	greeting     core.Greeting
 	proposal     core.Proposal
 	introduction *core.Introduction
@@ -24,6 +25,8 @@ func (q *received) decode(c *codec.Codec) {
 	switch q.header.code(c); q.kind {
 	case fetchRecords, compareRanges:
 		q.repair.code(c)
+	case listKeys:
+		q.list.code(c)
 	case getReport:
 		q.greeting.Code(c)
 	case adoptView, canJoin:
@@ -75,7 +78,11 @@ func (n *node) handleInView(ctx context.Context, s *core.State, from string, q *
 				return nil, err
 			}
 		}
-		return n.handleGetReport(s, from, q.greeting).Code, nil
+		report, err := n.handleGetReport(s, from, q.greeting)
+		return report.Code, err
+	case listKeys:
+		page, err := n.handleList(s.View(), q.list)
+		return page.code, err
 	case requestVote:
 		voted, err := n.state.apply(ctx, core.VoteRequested{View: s.View(), Proposal: q.proposal})
 		if err != nil {
@@ -84,6 +91,9 @@ func (n *node) handleInView(ctx context.Context, s *core.State, from string, q *
 		return voted.VoteReply().Code, nil
 	}
 	a, err := n.handleKeyRequest(ctx, s.View(), &q.key)
+	if err == nil && a.record.Expires != 0 && q.format == core.Format2 {
+		return nil, errOldReleaseExpires
+	}
 	return a.code, err
 }
 
@@ -116,11 +126,13 @@ func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRe
 		if a.record, err = n.records.get(ctx, q.key); err != nil && n.records.isLost(q.key, err) {
 			err = nil // so that a write can replace it
 		}
-		a.digest = n.records.index.get(q.key).Digest
-		a.record.Value = nil
+		if !a.record.Version.IsZero() {
+			a.digest = digestOf(q.key, a.record)
+		}
+		a.record.Value, a.record.Expires = nil, 0
 	case putRecord, repairRecord:
 		a.record, err = n.updateInView(ctx, v, q.key, func(s *core.State, old Record) (Record, error) { return n.applyWrite(s, q, old) })
-		a.record.Value = nil
+		a.record.Value, a.record.Expires = nil, 0
 	default:
 		a.record, err = n.model.handleSibling(ctx, v, q)
 	}
@@ -155,7 +167,7 @@ func (n *node) applyWrite(s *core.State, q *keyRequest, old Record) (Record, err
 	switch t := q.record.Version.Time; {
 	case err != nil || merged.equal(old):
 	case q.kind == repairRecord:
-		if !s.Marks().AcceptsWriteBack(t, q.record.Deleted, q.settled) {
+		if !s.Marks().AcceptsWriteBack(t, !q.record.hasValue(s.Marks().WriteFloor), q.settled) {
 			err = errTooOld
 		}
 	case !s.Marks().AcceptsWrite(t):
@@ -171,7 +183,7 @@ func (n *node) applyWrite(s *core.State, q *keyRequest, old Record) (Record, err
 // mergeInto returns what the node keeps if it has old and receives r.
 func (n *node) mergeInto(s *core.State, old, r Record) (Record, error) {
 	merged, err := n.model.merge(old, r)
-	if s.Marks().IsPurged(merged.Version.Time, merged.Deleted) && !merged.equal(old) {
+	if n.wallClock.mayRemove(s.Marks(), merged) && !merged.equal(old) {
 		merged = Record{}
 	}
 	return merged, err

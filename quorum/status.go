@@ -74,6 +74,7 @@ type PeerStatus struct {
 	Err              error   // why that round failed, or nil
 	Keys             int     // Stats.Keys of the peer, as last reported
 	Progress         float64 // Status.Progress of the peer, as last reported
+	Failure          string  // what is wrong with the Storage of the peer, as last reported; otherwise empty
 
 	// Deprecated: Use KnowsIncarnation.
 	Met bool
@@ -99,7 +100,7 @@ func (n *node) Status() Status {
 		peer := PeerStatus{Node: p.Name, Incarnation: p.Incarnation, Copied: p.Copied != nil, Equal: p.Equal, Err: jsonerror.Wrap(p.Err)}
 		if r := p.Report; r != nil {
 			peer.KnowsIncarnation, peer.Reachable = r.YourIncarnation == s.Incarnation(), p.Failures == 0
-			peer.Keys, peer.Progress = r.Keys, float64(r.Percent)/100
+			peer.Keys, peer.Progress, peer.Failure = r.Keys, float64(r.Percent)/100, r.Failure
 			if r.Recovered[placement.New] { // release 2 reports no more than this
 				peer.Progress = 1
 			}
@@ -119,7 +120,7 @@ func (n *node) storageError() error {
 	if d := max(n.records.longestUpdate(), n.state.savingFor()); d > n.config.Timeout {
 		return fmt.Errorf("quorum: a call of the storage has not returned for %v", d.Round(time.Millisecond))
 	}
-	return n.records.damaged.err()
+	return cmp.Or(n.records.index.Err(), n.records.damaged.err())
 }
 
 // percentCopied returns the mean progress of the rounds with the peers that share keys with
@@ -188,8 +189,8 @@ func describePeers(s *core.State, names []string) string {
 
 // Stats has counts since the node started, and present sizes.
 type Stats struct {
-	Reads             uint64 // calls of Get
-	Writes            uint64 // calls of Put and Delete
+	Reads             uint64 // calls of Get and List
+	Writes            uint64 // calls of Put, PutUntil and Delete
 	Failed            uint64 // reads and writes that failed after they had called other nodes
 	WriteBacks        uint64 // reads that had to wait until W owners had the value
 	ReadRepairs       uint64 // owners that were updated in the background after a read
@@ -197,12 +198,13 @@ type Stats struct {
 	RepairRounds      uint64 // complete comparisons with one peer
 	RepairBytes       uint64 // of the requests and replies of this node's comparisons
 	TombstonesRemoved uint64 // after Config.TombstoneLifetime
+	ExpiredRemoved    uint64 // values, Config.TombstoneLifetime after their deadline
 	HintsDelivered    uint64 // hints that have reached all owners
 	HintsDropped      uint64 // hints that were too old or exceeded a limit
 	Healed            uint64 // damaged records that were replaced
 	Discarded         uint64 // values that an outdated Storage still had after the key was deleted
 
-	Keys       int // keys with a value on this node
+	Keys       int // keys with a value on this node, also expired ones until they are removed
 	Tombstones int // deleted keys that this node still remembers
 	Damaged    int // records that this node cannot read
 	Hints      int // keys with a hint on this node
@@ -215,16 +217,16 @@ type Stats struct {
 }
 
 type counters struct {
-	reads, writes, failed, writeBacks, readRepairs       atomic.Uint64
-	copied, repairRounds, repairBytes, tombstonesRemoved atomic.Uint64
-	hintsDelivered, hintsDropped, discarded              atomic.Uint64
-	hints                                                atomic.Int64
+	reads, writes, failed, writeBacks, readRepairs          atomic.Uint64
+	copied, repairRounds, repairBytes, tombstonesRemoved    atomic.Uint64
+	hintsDelivered, hintsDropped, discarded, expiredRemoved atomic.Uint64
+	hints                                                   atomic.Int64
 }
 
 // Stats returns the counts. They are not read atomically, so a concurrent operation may
 // appear in only some of them.
 func (n *node) Stats() Stats {
-	keys, tombstones := n.records.index.counts()
+	totals := n.records.index.Totals()
 	return Stats{
 		Reads:             n.stats.reads.Load(),
 		Writes:            n.stats.writes.Load(),
@@ -235,10 +237,11 @@ func (n *node) Stats() Stats {
 		RepairRounds:      n.stats.repairRounds.Load(),
 		RepairBytes:       n.stats.repairBytes.Load(),
 		TombstonesRemoved: n.stats.tombstonesRemoved.Load(),
+		ExpiredRemoved:    n.stats.expiredRemoved.Load(),
 		HintsDelivered:    n.stats.hintsDelivered.Load(),
 		HintsDropped:      n.stats.hintsDropped.Load(),
-		Keys:              keys,
-		Tombstones:        tombstones,
+		Keys:              totals.Keys,
+		Tombstones:        totals.Tombstones,
 		Hints:             int(n.stats.hints.Load()),
 		Damaged:           n.records.damaged.len(),
 		Healed:            n.records.damaged.healed.Load(),

@@ -18,6 +18,7 @@ func TestStatusShowsItsErrorsInJSON(t *testing.T) {
 		c.stop("b", false)
 		c.wait(5 * time.Second)
 		status := c.nodes["a"].Status()
+		require.Equal(t, status.Err.Error(), c.nodes["c"].Status().Peers[0].Failure)
 		require.ErrorIs(t, status.Err, errDiskFull)
 		text, err := json.Marshal(status)
 		require.NoError(t, err)

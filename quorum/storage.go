@@ -18,10 +18,15 @@ type Record struct {
 	Version Version // zero if there is no record
 	Deleted bool    // the record is a tombstone: the key was deleted
 	Value   []byte  // at most 2 MiB; must not be modified
+	Expires int64   // deadline of the value, like Version.Time; 0 for none and for a tombstone
 }
 
 func (r Record) equal(other Record) bool {
-	return r.Version.Compare(other.Version) == 0 && r.Deleted == other.Deleted && bytes.Equal(r.Value, other.Value)
+	return r.Version.Compare(other.Version) == 0 && r.Deleted == other.Deleted && r.Expires == other.Expires && bytes.Equal(r.Value, other.Value)
+}
+
+func (r Record) hasValue(now int64) bool {
+	return !r.Version.IsZero() && !r.Deleted && !hasExpired(r.Expires, now)
 }
 
 // AppendBinary appends the encoding of r to b. It fails with [ErrInvalid] if a field is
@@ -30,10 +35,13 @@ func (r Record) AppendBinary(b []byte) ([]byte, error) {
 	if len(r.Value) > maxRecord {
 		return b, fmt.Errorf("%w: Record.Value has %d bytes: must have at most %d", ErrInvalid, len(r.Value), maxRecord)
 	}
+	if r.Expires < 0 || r.Expires > maxTime || r.Deleted && r.Expires != 0 {
+		return b, fmt.Errorf("%w: Record.Expires is %d: must be 0 to %d, and 0 for a tombstone", ErrInvalid, r.Expires, int64(maxTime))
+	}
 	if err := r.Version.check(); err != nil {
 		return b, err
 	}
-	return appendEncoded(b, format1, r.code), nil
+	return appendEncoded(b, r.codeStored), nil
 }
 
 // MarshalBinary returns the encoding of r, like AppendBinary.
@@ -43,7 +51,7 @@ func (r Record) MarshalBinary() ([]byte, error) { return r.AppendBinary(nil) }
 // fails with [ErrCorrupt] or [ErrNewerFormat], r is unchanged.
 func (r *Record) UnmarshalBinary(data []byte) error {
 	var decoded Record
-	err := decode(data, format1, decoded.code)
+	err := decode(data, decoded.codeStored)
 	if err == nil {
 		*r = decoded
 	}
@@ -68,6 +76,10 @@ type Entry struct {
 // A Storage reports a damaged record with an error that matches [ErrCorrupt], and never
 // as missing. Put and Delete must still work for that key, so that the node can replace the
 // record by that of the other owners.
+//
+// A Storage gets records with Expires only if it has this further method, and it returns true:
+//
+//	KeepsExpires() bool
 type Storage interface {
 	// Get returns the record of key, or a zero Record if there is none. The caller
 	// does not modify the Value.

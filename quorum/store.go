@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/quorum/internal/placement"
@@ -23,8 +24,8 @@ type Store struct {
 	clock   versionClock // guarded by clockMu
 }
 
-// Start starts a node of the store. It reads all records of the Storage once. It does
-// not wait until the node has recovered; use [Store.Ready] for that.
+// Start starts a node of the store. It reads all records once, unless the Storage keeps the
+// index. It does not wait until the node has recovered; use [Store.Ready] for that.
 //
 // Errors: [ErrInvalid], [ErrCorrupt], [ErrNewerFormat], and those of the Storage.
 func Start(c Config) (*Store, error) {
@@ -38,12 +39,14 @@ func Start(c Config) (*Store, error) {
 
 // A Value is the result of [Store.Get].
 type Value struct {
-	// Siblings has the value of the key, or nothing if the key was never written or
-	// is deleted. It never has more than one value. The caller may modify it.
+	// Siblings has the value of the key, or nothing if the key was never written, is
+	// deleted or has expired. It never has more than one value. The caller may modify it.
 	Siblings [][]byte
 	// Version is the version of the write that was read, or zero if the key was
 	// never written. A deletion has a version, too, until its tombstone is removed.
 	Version Version
+	// Expires is the deadline of a value from [Store.PutUntil], and otherwise zero.
+	Expires time.Time
 }
 
 // Newest returns the newest value. If the key has no value, ok is false.
@@ -103,8 +106,11 @@ func (s *Store) Get(ctx context.Context, key string, read ...Read) (Value, error
 	}
 	options.Session.end(remembered, record.Version)
 	value := Value{Version: record.Version.normalized()}
-	if !record.Version.IsZero() && !record.Deleted {
+	if record.hasValue(s.wallClock.now()) {
 		value.Siblings = [][]byte{append([]byte{}, record.Value...)} // the Storage may still use the record
+		if record.Expires != 0 {
+			value.Expires = time.Unix(0, record.Expires)
+		}
 	}
 	return value, nil
 }
@@ -229,6 +235,11 @@ func (s *Store) write(ctx context.Context, key string, record Record, after Vers
 		if err != nil {
 			return err
 		}
+		if record.Expires != 0 {
+			if err := s.state.load().CheckExpiry(); err != nil {
+				return err
+			}
+		}
 		record.Version = version
 		// If an owner has accepted this Time already, the others must not reject it as too
 		// far in the future. Otherwise the key could not be written any more.
@@ -293,7 +304,7 @@ func (registers) handleSibling(context.Context, *placement.View, *keyRequest) (R
 // merge returns the newer record. Equal versions have different values only if one is
 // damaged. All replicas then choose the same one.
 func (registers) merge(a, b Record) (Record, error) {
-	if order := a.Version.Compare(b.Version); order < 0 || order == 0 && bytes.Compare(a.Value, b.Value) < 0 {
+	if order := a.Version.Compare(b.Version); order < 0 || order == 0 && cmp.Or(bytes.Compare(a.Value, b.Value), cmp.Compare(a.Expires, b.Expires)) < 0 {
 		return b, nil
 	}
 	return a, nil

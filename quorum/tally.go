@@ -68,12 +68,11 @@ func (t *tally) newest() (newest ack) {
 	return newest
 }
 
-// holders returns the owners that have r or something newer, or that have purged the
-// tombstone r.
+// holders returns the owners that have r or something newer, or that have purged r.
 func (t *tally) holders(r Record) placement.OwnerSet {
 	return t.answered & t.Filter(func(i int, _ string) bool {
 		a := &t.acks[i]
-		return a.record.Version.Compare(r.Version) >= 0 || a.record.Version.IsZero() && a.IsPurged(r.Version.Time, r.Deleted)
+		return a.record.Version.Compare(r.Version) >= 0 || a.record.Version.IsZero() && r.isPurged(a.Marks)
 	})
 }
 

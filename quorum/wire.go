@@ -39,6 +39,7 @@ const (
 	// Since format 3:
 	prepareSibling // keyRequest: return the record that a siblingWrite would give
 	releaseSibling // keyRequest: that record will never be stored
+	listKeys       // Range: return a listReply
 )
 
 type header struct {
@@ -56,13 +57,18 @@ func newHeader(format uint8, kind requestKind, view placement.ID, cluster uint64
 	return header{format, kind, view}
 }
 
+// isKnown reports whether the format has the kind.
+func (h *header) isKnown() bool {
+	return h.kind != 0 && (h.kind <= requestVote || h.format != core.Format2)
+}
+
 func (h *header) code(c *codec.Codec) {
 	c.Version = h.format
 	if c.Format(core.Format2, core.Format3); c.Decoding && len(c.Data) > 0 {
 		h.format = c.Version
 	}
-	codec.Bounded(c, &h.kind, releaseSibling)
-	c.Require(h.kind != 0 && (h.kind <= requestVote || h.format != core.Format2))
+	codec.Bounded(c, &h.kind, listKeys)
+	c.Require(h.isKnown())
 	codec.Int(c, &h.view.Epoch)
 	codec.Bounded(c, &h.view.Phase, placement.Stable)
 	codec.Fixed(c, &h.view.Hash)
@@ -181,4 +187,37 @@ func codeSummary(c *codec.Codec, s *hashtree.Summary) {
 		codeKey(c, &s.Entries[i].Key)
 		codec.Fixed(c, &s.Entries[i].Digest)
 	}
+}
+
+func (r *Range) code(c *codec.Codec) {
+	codec.String(c, &r.Prefix, MaxKey)
+	codec.String(c, &r.After, MaxKey)
+	codec.Bounded(c, &r.Limit, MaxList)
+	c.Require(r.Limit > 0)
+}
+
+// A listReply has the first keys of a Range that a member has. Its other fields are those of an ack.
+type listReply struct {
+	incarnations []uint64 // of View.Members
+	recovered    [placement.Sides]bool
+	core.Marks
+	entries []hashtree.Entry // sorted by key; Hash and Time are not sent
+	more    bool             // the member has further keys
+}
+
+func (r *listReply) lastKey() string { return r.entries[len(r.entries)-1].Key }
+
+func (r *listReply) code(c *codec.Codec) {
+	codec.FixedList(c, &r.incarnations, 2*MaxNodes)
+	core.CodeSides(c, &r.recovered)
+	r.Marks.Code(c)
+	for i := range codec.Len(c, &r.entries, MaxList) {
+		e := &r.entries[i]
+		codeKey(c, &e.Key)
+		codec.Fixed(c, &e.Digest)
+		codeRecordKind(c, &e.Deleted, &e.Expires)
+		c.Require(i == 0 || r.entries[i-1].Key < e.Key)
+	}
+	codec.StrictBool(c, &r.more)
+	c.Require(!r.more || len(r.entries) > 0)
 }

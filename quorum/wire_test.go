@@ -51,14 +51,14 @@ func samples(f uint8) []sample {
 		Settings: placement.Settings{N: 3, W: 2, Siblings: true}, Origin: 9, VirtualNodes: 128, Phase: placement.Copying,
 		Epochs: [placement.Sides]placement.Epoch{{}, epoch}, Removed: []string{"b"},
 	}
-	record := Record{Version{Time: 300, Logical: 2, Node: "ab", Nonce: 1}, true, []byte("v")}
+	record := Record{Version: Version{Time: 300, Logical: 2, Node: "ab", Nonce: 1}, Deleted: true, Value: []byte("v")}
 	marks, recovered := core.Marks{WriteFloor: 4, Drained: 3, Settled: 2, Purged: 1}, [placement.Sides]bool{true, false}
 	vote := core.Vote{Promised: 2, Accepted: core.Proposal{Ballot: 1, Epoch: epoch}}
 	report := core.Report{
 		Greeting: core.Greeting{Incarnation: 1, YourIncarnation: 2, Recovered: recovered},
 		Marks:    marks, Expired: 5, Incarnations: []uint64{6}, Sum: 7, Vote: vote,
 		Replaced: true, Gaps: core.Gaps{{From: 8, To: 9}}, Downtime: core.Gap{From: 10, To: 11}, Keys: 12, Percent: 13, Failure: "f",
-		YourDowntimes: []core.Gap{{From: 14, To: 15}}, Intact: true,
+		YourDowntimes: []core.Gap{{From: 14, To: 15}}, Intact: true, KeepsExpiry: true,
 	}
 	ranges := []hashtree.Prefix{{}, {Digits: math.MaxUint64, Depth: hashtree.MaxDepth}}
 	summaries := []hashtree.Summary{{Sums: make([]uint64, hashtree.FanOut)}, {Entries: []hashtree.Entry{{Key: "k", Digest: digestOf("k", record)}}}}
@@ -66,7 +66,7 @@ func samples(f uint8) []sample {
 	ofKey := func(q keyRequest) sample {
 		return newSample("keyRequest", f, q, keyRequest{kind: q.kind}, (*keyRequest).code)
 	}
-	return []sample{
+	all := []sample{
 		newSample("header", f, newHeader(f, putRecord, m.ID(), 5), header{}, (*header).code),
 		ofKey(keyRequest{kind: getRecord, key: "k"}),
 		ofKey(keyRequest{kind: putRecord, key: "k", record: record, ignoreSkew: true, settled: 5}),
@@ -81,6 +81,16 @@ func samples(f uint8) []sample {
 		newSample("vote", f, core.VoteReply{Vote: vote, Incarnations: []uint64{3}}, core.VoteReply{}, (*core.VoteReply).Code),
 		newSample("refusal", f, refusal("no"), "", (*refusal).code),
 	}
+	if f == core.Format2 {
+		return all
+	}
+	expiring := Record{Version: record.Version, Value: []byte("v"), Expires: 400}
+	listed := []hashtree.Entry{{Key: "a", Digest: 1, Deleted: true}, {Key: "k", Digest: digestOf("k", expiring), Expires: 400}}
+	return append(all,
+		ofKey(keyRequest{kind: putRecord, key: "k", record: expiring}),
+		newSample("Range", f, Range{"p", "after", 7}, Range{}, (*Range).code),
+		newSample("listReply", f, listReply{[]uint64{1, 2}, recovered, marks, listed, true}, listReply{}, (*listReply).code),
+	)
 }
 
 // The tests of package core check the saved state.
@@ -105,12 +115,12 @@ func TestTheFormatsAreFrozen(t *testing.T) {
 	require.Equal(t, slices.Collect(strings.Lines(string(golden)))[:10], lines[core.Format2][:10])
 	requireGolden(t, "testdata/release2/messages.golden", strings.Join(lines[core.Format2][10:], ""))
 	requireGolden(t, "testdata/release3/messages.golden", strings.Join(lines[core.Format3], ""))
-	requireGolden(t, "testdata/release3/kinds.golden", fmt.Sprintln("requests", prepareSibling, releaseSibling, "replies", replyDamaged, replyFailed))
+	requireGolden(t, "testdata/release3/kinds.golden", fmt.Sprintln("requests", prepareSibling, releaseSibling, listKeys, "replies", replyDamaged, replyFailed))
 }
 
 func TestNewerFormatsAreNotCorrupt(t *testing.T) {
 	for _, err := range []error{
-		new(Version).UnmarshalBinary([]byte{2}), new(Record).UnmarshalBinary([]byte{2}), new(Session).UnmarshalText([]byte("CQ")),
+		new(Version).UnmarshalBinary([]byte{2}), new(Record).UnmarshalBinary([]byte{3}), new(Session).UnmarshalText([]byte("CQ")),
 		decode([]byte{4}, core.New("a", placement.Membership{}).Code), decode([]byte{4}, new(received).decode),
 	} {
 		require.ErrorIs(t, err, ErrNewerFormat)

@@ -122,6 +122,9 @@ func (s *Storage) Put(key string, r quorum.Record) error {
 	return s.write(write{bucket: recordsBucket, key: key, value: appendChecksum(key, data)})
 }
 
+// KeepsExpires reports true; see [quorum.Storage].
+func (s *Storage) KeepsExpires() bool { return true }
+
 // Delete removes the record of key, if there is one.
 func (s *Storage) Delete(key string) error { return s.write(write{bucket: recordsBucket, key: key}) }
 

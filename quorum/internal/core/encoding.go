@@ -68,6 +68,8 @@ func (r *Report) Code(c *codec.Codec) {
 	codec.Bounded(c, &r.Keys, math.MaxInt)
 	codec.Bounded(c, &r.Percent, 100)
 	codec.String(c, &r.Failure, MaxFailure)
+	codec.StrictBool(c, &r.KeepsExpiry)
+	codec.StrictBool(c, &r.AllKeepExpiry)
 }
 
 func (g *Gap) code(c *codec.Codec) {
@@ -145,6 +147,7 @@ func (s *State) Code(c *codec.Codec) {
 		codeGaps(c, &s.downtimes, maxOwnDowntimes)
 		codec.Bounded(c, &s.newest, MaxTime)
 		codec.StrictBool(c, &s.intact)
+		codec.StrictBool(c, &s.allKeepExpiry)
 	}
 }
 

@@ -48,7 +48,7 @@ func TestTheSavedStateIsFrozen(t *testing.T) {
 	}
 	third := second
 	third.upgrading, third.peers = false, []Peer{{Name: "b", Incarnation: 3, replaced: []uint64{4}, format: Format2, downtimes: []Gap{{12, 13}}}}
-	third.downtimes, third.newest, third.intact = []Gap{{14, 15}}, 16, true
+	third.downtimes, third.newest, third.intact, third.allKeepExpiry = []Gap{{14, 15}}, 16, true, true
 	third.lineage, third.gaps, third.unshared = Lineage{[]uint64{6, 7}, true}, Gaps{{8, 9}}, Gaps{{10, 11}}
 	for file, want := range map[string]*State{"formats.golden": &second, "release3/state.golden": &third} {
 		data := golden(t, file)

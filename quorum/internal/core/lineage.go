@@ -168,7 +168,7 @@ func (e Adopt) apply(s *State, env Env) error {
 
 // leaveCluster forgets everything, as if the node had started with an empty Storage.
 func (s *State) leaveCluster(env Env) error {
-	*s = State{self: s.self, view: s.view, first: s.first, startedAt: s.startedAt, generation: s.generation, repairs: s.repairs, marks: firstMarks()}
+	*s = State{self: s.self, view: s.view, first: s.first, startedAt: s.startedAt, generation: s.generation, repairs: s.repairs, marks: firstMarks(), keepsExpiry: s.keepsExpiry}
 	s.beginIncarnation(env)
 	return s.enter(s.first)
 }

@@ -37,7 +37,8 @@ func (m Marks) AcceptsCopy(t, settled int64) bool { return t >= m.Purged || sett
 // AcceptsWrite reports whether this node may store a new write with the Time t.
 func (m Marks) AcceptsWrite(t int64) bool { return t >= m.WriteFloor }
 
-// AcceptsWriteBack is like AcceptsCopy, for a record that arrives outside of repair.
+// AcceptsWriteBack is like AcceptsCopy, for a record that arrives outside of repair. A value
+// that has expired before WriteFloor counts as deleted.
 func (m Marks) AcceptsWriteBack(t int64, deleted bool, settled int64) bool {
 	if m.AcceptsWrite(t) {
 		return true

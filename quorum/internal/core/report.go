@@ -28,6 +28,8 @@ type Report struct {
 	Intact        bool // the sender has every write that it has acknowledged
 	Replaced      bool // the sender has known a later incarnation of the receiver
 	HandedOver    bool // see CleanFinished
+	KeepsExpiry   bool // the Storage of the sender keeps deadlines
+	AllKeepExpiry bool // so do those of all members, as far as the sender knows
 	Gaps          Gaps
 	Downtime      Gap    // of the sender: from its newest record to its last start
 	YourDowntimes []Gap  // that the receiver has reported
@@ -50,6 +52,7 @@ func (s *State) ReportFor(name string, g Greeting) *Report {
 		Greeting: s.GreetingFor(name), Marks: s.marks, Vote: s.vote, Intact: s.intact,
 		Replaced:   slices.Contains(s.peer(name).replaced, g.Incarnation),
 		HandedOver: s.handedOver, Gaps: s.gaps, Downtime: s.downtime, YourDowntimes: s.peer(name).downtimes,
+		KeepsExpiry: s.keepsExpiry, AllKeepExpiry: s.allKeepExpiry,
 	}
 	if s.view.IsChanging() {
 		r.Incarnations = s.Incarnations(s.view.Members)

@@ -18,6 +18,8 @@ type Started struct {
 	Self     string
 	Restored bool // records may be missing or old
 	Now      int64
+
+	KeepsExpiry bool // the Storage keeps deadlines
 }
 
 func (e Started) apply(s *State, env Env) error {
@@ -41,7 +43,7 @@ func (e Started) apply(s *State, env Env) error {
 	if s.Cluster() == 0 && !env.Empty {
 		s.unshared = Gaps{{0, min(env.Newest+1, MaxTime)}} // nothing says which cluster the records are from
 	}
-	s.startedAt = e.Now
+	s.startedAt, s.keepsExpiry = e.Now, e.KeepsExpiry
 	s.newestAtStart, s.intact = env.Newest, s.intact || onEitherSide(s.recovered)
 	if !saved || e.Restored {
 		s.beginIncarnation(env)

@@ -32,6 +32,9 @@ type State struct {
 	newest      int64  // the highest Time of a record that the cleaner may have removed
 	upgrading   bool   // the state is saved in format 2, so that the node can go back to release 2
 
+	allKeepExpiry bool // saved; all members were last known to keep deadlines
+	keepsExpiry   bool // the Storage of this node does
+
 	first         placement.Membership // from the configuration
 	downtime      Gap                  // from the newest record to the start
 	startedAt     int64
@@ -108,6 +111,7 @@ func (s *State) advance(env Env) error {
 		s.advanceMarks(env.Expired)
 		s.forgetSharedGaps()
 	}
+	s.updateExpiry()
 	if len(s.unshared) > 0 || s.allPeers(func(p *Peer) bool { return p.Report != nil && !p.Report.OldRelease }) {
 		s.upgrading = false
 	}

@@ -3,9 +3,11 @@
 package hashtree
 
 import (
+	"cmp"
 	"math"
 	"slices"
 	"sort"
+	"strings"
 
 	"github.com/parley-go/parley/ring"
 )
@@ -38,35 +40,16 @@ func overlapping(spans []ring.Span, s ring.Span) []ring.Span {
 }
 
 // Clip returns the parts of the sorted spans that are in p.
-func (p Prefix) Clip(spans []ring.Span) []ring.Span {
-	s := p.span()
-	spans = slices.Clone(overlapping(spans, s))
-	if last := len(spans) - 1; last >= 0 {
-		spans[0].Start, spans[last].End = max(spans[0].Start, s.Start), min(spans[last].End, s.End)
-	}
-	return spans
-}
-
-// An Entry describes one record.
-type Entry struct {
-	Key     string
-	hash    uint64 // of the key: its position on the ring
-	Digest  uint64 // of the key and the whole record
-	Time    int64
-	Deleted bool
-}
-
-func (e *Entry) isIn(spans []ring.Span) bool {
-	return len(overlapping(spans, ring.Span{Start: e.hash, End: e.hash})) > 0
-}
+func (p Prefix) Clip(spans []ring.Span) []ring.Span { return clip(spans, p.span()) }
 
 // A Tree has the sums of the digests of a node's records, in a tree of ranges. A
 // write changes one sum on each level. The one tree gives the sum of any set of spans,
 // so that it serves all peers and all epochs. The zero Tree is empty. A Tree is not safe
 // for concurrent use.
 type Tree struct {
-	root             node
-	keys, tombstones int
+	root   node
+	keys   sortedKeys
+	totals Totals
 }
 
 // A node has either children or entries.
@@ -76,31 +59,23 @@ type node struct {
 	entries  []Entry
 }
 
-// Set adds an entry, or replaces that of the same key.
-func (x *Tree) Set(key string, digest uint64, time int64, deleted bool) {
-	x.replace(key, Entry{key, ring.Hash(key), digest, time, deleted})
-}
-
-// Remove removes the entry of a key, if there is one.
-func (x *Tree) Remove(key string) { x.replace(key, Entry{hash: ring.Hash(key)}) }
-
-func (x *Tree) replace(key string, e Entry) {
-	x.addCount(x.root.replace(0, key, e), -1)
-	x.addCount(e, 1)
-}
-
-func (x *Tree) addCount(e Entry, n int) {
-	if e.Deleted {
-		x.tombstones += n
-	} else if e.Key != "" {
-		x.keys += n
+// Set replaces the entry of a key. The zero Entry removes it.
+func (x *Tree) Set(key string, e Entry) {
+	if e.Key == "" {
+		e.Hash = ring.Hash(key)
+	}
+	old := x.root.replace(0, key, e)
+	x.totals.Replace(old, e)
+	switch {
+	case old.Key == "" && e.Key != "":
+		x.keys.add(e.Key)
+	case old.Key != "" && e.Key == "":
+		x.keys.remove(key)
 	}
 }
 
-// Counts returns the numbers of values and of tombstones.
-func (x *Tree) Counts() (keys, tombstones int) {
-	return x.keys, x.tombstones
-}
+// Totals describes all entries.
+func (x *Tree) Totals() Totals { return x.totals }
 
 // replace replaces the entry of a key by e, or removes it if e has no key.
 func (n *node) replace(depth int, key string, e Entry) (old Entry) {
@@ -112,16 +87,17 @@ func (n *node) replace(depth int, key string, e Entry) (old Entry) {
 		}
 	}
 	if n.children != nil {
-		old = n.children[e.hash>>(60-4*depth)%FanOut].replace(depth+1, key, e)
+		old = n.children[e.Hash>>(60-4*depth)%FanOut].replace(depth+1, key, e)
 	} else {
 		i := sort.Search(len(n.entries), func(i int) bool {
-			return n.entries[i].hash > e.hash || n.entries[i].hash == e.hash && n.entries[i].Key >= key
+			return n.entries[i].Hash > e.Hash || n.entries[i].Hash == e.Hash && n.entries[i].Key >= key
 		})
 		if i < len(n.entries) && n.entries[i].Key == key {
 			old = n.entries[i]
 			n.entries = slices.Delete(n.entries, i, i+1)
 		}
 		if e.Key != "" {
+			e.Key = cmp.Or(old.Key, e.Key) // shares the string with Tree.keys
 			n.entries = slices.Insert(n.entries, i, e)
 		}
 	}
@@ -175,42 +151,24 @@ func (n *node) appendEntries(entries []Entry, p Prefix, spans []ring.Span, limit
 	return entries
 }
 
-// Page returns some entries from the hash start on. next is the start of the following page,
-// or 0 after the last one.
-func (x *Tree) Page(start uint64) (page []Entry, next uint64) {
-	page = x.List([]ring.Span{{Start: start, End: math.MaxUint64}}, pageSize)
-	if len(page) <= pageSize {
-		return page, 0
+// ListKeys is that of an [Index].
+func (x *Tree) ListKeys(prefix, from string, limit int) (entries []Entry) {
+	for key := range x.keys.from(max(prefix, from)) {
+		if len(entries) == limit || !strings.HasPrefix(key, prefix) {
+			break
+		}
+		entries = append(entries, x.Get(key))
 	}
-	return page, page[len(page)-1].hash + 1
-}
-
-// A Summary describes a range: by its keys if there are few, and otherwise by the sums
-// of its children.
-type Summary struct {
-	Sums    []uint64
-	Entries []Entry
-}
-
-// Summarize returns the summary of the keys that are both in p and in the spans.
-func (x *Tree) Summarize(p Prefix, spans []ring.Span) Summary {
-	if entries := x.List(p.Clip(spans), leafSize); len(entries) <= leafSize || p.Depth == MaxDepth {
-		return Summary{Entries: entries}
-	}
-	sums := make([]uint64, FanOut)
-	for i := range sums {
-		sums[i] = x.Sum(p.Child(i).Clip(spans))
-	}
-	return Summary{Sums: sums}
+	return entries
 }
 
 // Get returns the entry of a key, or the zero Entry.
 func (x *Tree) Get(key string) Entry {
-	n := &x.root
-	for hash := ring.Hash(key); n.children != nil; hash <<= 4 {
-		n = &n.children[hash>>60]
+	n, hash := &x.root, ring.Hash(key)
+	for digits := hash; n.children != nil; digits <<= 4 {
+		n = &n.children[digits>>60]
 	}
-	if i := slices.IndexFunc(n.entries, func(e Entry) bool { return e.Key == key }); i >= 0 {
+	if i := slices.IndexFunc(n.entries, func(e Entry) bool { return e.Hash == hash && e.Key == key }); i >= 0 {
 		return n.entries[i]
 	}
 	return Entry{}

@@ -2,6 +2,7 @@ package hashtree
 
 import (
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -21,9 +22,9 @@ func TestTheTreeAgreesWithAFullScan(t *testing.T) {
 	for i := range 10_000 {
 		key := fmt.Sprint(random.IntN(2000))
 		digests[key] = random.Uint64()
-		x.Set(key, digests[key], 1, false)
+		x.Set(key, Entry{Key: key, Hash: ring.Hash(key), Digest: digests[key]})
 		if random.IntN(4) == 0 {
-			x.Remove(key)
+			x.Set(key, Entry{})
 			delete(digests, key)
 		}
 		require.Equal(t, digests[key], x.Get(key).Digest)
@@ -45,24 +46,32 @@ func TestTheTreeAgreesWithAFullScan(t *testing.T) {
 		require.Equal(t, want, x.Sum(spans))
 		require.Equal(t, want, ofChildren)
 	}
-	require.Equal(t, len(digests), x.keys)
+	require.Equal(t, len(digests), x.Totals().Keys)
+	require.Equal(t, slices.Sorted(maps.Keys(digests)), slices.Collect(x.keys.from("")))
 	require.Equal(t, len(digests), countPaged(&x))
 }
 
 func TestTheTreeHoldsKeysWithTheSameHash(t *testing.T) {
 	var x Tree
 	for i := range 100 {
-		x.root.replace(0, fmt.Sprint(i), Entry{Key: fmt.Sprint(i), hash: math.MaxUint64, Digest: 1})
+		x.root.replace(0, fmt.Sprint(i), Entry{Key: fmt.Sprint(i), Hash: math.MaxUint64, Digest: 1})
 	}
-	require.Len(t, x.Summarize(Prefix{math.MaxUint64, MaxDepth}, []ring.Span{Prefix{}.span()}).Entries, 100)
+	summary, err := Summarize(treeRanges{&x}, Prefix{math.MaxUint64, MaxDepth}, From(0))
+	require.NoError(t, err)
+	require.Len(t, summary.Entries, 100)
 	require.Equal(t, 100, countPaged(&x))
 }
 
-func countPaged(x *Tree) int {
-	page, next := x.Page(0)
-	n := len(page)
-	for next != 0 {
-		page, next = x.Page(next)
+type treeRanges struct{ tree *Tree }
+
+func (r treeRanges) Sum(spans []ring.Span) (uint64, error) { return r.tree.Sum(spans), nil }
+
+func (r treeRanges) List(spans []ring.Span, limit int) ([]Entry, error) {
+	return r.tree.List(spans, limit), nil
+}
+
+func countPaged(x *Tree) (n int) {
+	for page := range Pages(treeRanges{x}, From(0)) {
 		n += len(page)
 	}
 	return n
@@ -72,7 +81,7 @@ func countPaged(x *Tree) int {
 func BenchmarkSum(b *testing.B) {
 	var x Tree
 	for i := range 1_000_000 {
-		x.Set(fmt.Sprint(i), 1, 1, false)
+		x.Set(fmt.Sprint(i), NewEntry(fmt.Sprint(i), Record{}))
 	}
 	var shared []ring.Span
 	for i := range uint64(128) {

@@ -18,6 +18,7 @@ type View struct {
 	Groups  []*Group               // each one once
 	ranges  []keyRange             // cover all hashes, in ascending order
 	Shared  map[string][]ring.Span // by peer: the hashes that both it and this node own
+	Foreign []ring.Span            // the hashes that this node does not own
 }
 
 // A keyRange begins after the previous one.
@@ -34,7 +35,8 @@ type table struct {
 
 // Normalized returns e with its nodes sorted and their weights filled in, and its ring.
 func (e Epoch) Normalized(virtualNodes int) (Epoch, *ring.Ring, error) {
-	r, err := ring.New(ring.Config{VirtualNodes: virtualNodes}, e.Nodes...)
+	// Release 2 may have stored names with white space around them.
+	r, err := ring.New(ring.Config{VirtualNodes: virtualNodes, DisableSpaceCheck: true}, e.Nodes...)
 	if err != nil {
 		return e, nil, fmt.Errorf("epoch %d: %w", e.Number, err)
 	}
@@ -100,15 +102,21 @@ func NewView(self string, m Membership, previous *View) (*View, error) {
 func (v *View) addRange(span ring.Span, g *Group) {
 	v.ranges = append(v.ranges, keyRange{span.End, g})
 	if g.Self == 0 {
+		v.Foreign = appendSpan(v.Foreign, span)
 		return
 	}
 	for _, name := range g.Owners {
-		if spans := v.Shared[name]; len(spans) > 0 && spans[len(spans)-1].End == span.Start-1 {
-			spans[len(spans)-1].End = span.End
-		} else {
-			v.Shared[name] = append(spans, span)
-		}
+		v.Shared[name] = appendSpan(v.Shared[name], span)
 	}
+}
+
+// appendSpan appends a span, or extends the last one if the two are adjacent.
+func appendSpan(spans []ring.Span, span ring.Span) []ring.Span {
+	if last := len(spans) - 1; last >= 0 && spans[last].End == span.Start-1 {
+		spans[last].End = span.End
+		return spans
+	}
+	return append(spans, span)
 }
 
 // GroupOf returns the owners of a key.
