@@ -51,6 +51,7 @@ func (f *forwardedReads) readIndex(ctx context.Context, n *Node, leader *leaderL
 		select {
 		case <-previous.done:
 		case <-time.After(maxReadDelay):
+		case <-ctx.Done(): // the request fails at once, and the other callers ask again
 		}
 	}
 	f.mu.Lock()
