@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -120,21 +121,12 @@ func writeNewFile(path string, content []byte) error {
 	return errors.Join(err, f.Close())
 }
 
-// loadTLS reads the files that createCertificates has written for one node.
-func loadTLS(dir string) (*tls.Config, error) {
-	var c tcp.Credentials
-	for _, f := range []struct {
-		name    string
-		content *[]byte
-	}{{authorityFile, &c.Authority}, {certificateFile, &c.Certificate}, {keyFile, &c.Key}} {
-		var err error
-		*f.content, err = os.ReadFile(filepath.Join(dir, f.name))
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil, fmt.Errorf("%w (kv certify creates this file)", err)
-		}
-		if err != nil {
-			return nil, err
-		}
+// loadTLS reads the files that createCertificates has written for one node. They can be
+// replaced while the node runs.
+func loadTLS(dir string, log *slog.Logger) (*tls.Config, error) {
+	config, err := tcp.LoadTLS(dir, log)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w (kv certify creates them in FOLDER/NAME)", err)
 	}
-	return c.TLS()
+	return config, err
 }

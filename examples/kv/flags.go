@@ -32,6 +32,8 @@ type serveConfig struct {
 	seeds         peerList
 	nodes         []string
 	peers         peerList
+	admin         string
+	tokenFile     string
 	certs         string
 	insecure      bool
 	mode          string
@@ -64,12 +66,18 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 	flags.StringVar(&c.address, "address", "", "`host:port` at which the other nodes reach this one")
 	flags.Var(&c.seeds, "seeds", "`nodes` that tell this one the addresses of all others: a=host:port,b=host:port; one is enough")
 	flags.Func("nodes", "`names` of the first nodes of a new cluster: a,b,c; must be the same on these nodes;\n"+
-		"leave it out on a node that you add later with NODES ADD", func(list string) (err error) {
+		"leave it out on a node that you add later with parley members add or NODES ADD", func(list string) (err error) {
 		c.nodes, err = parseNames(list)
 		return err
 	})
 	flags.Var(&c.peers, "peers", "all `nodes` with fixed addresses, instead of -address, -seeds and -nodes: a=host:port,b=host:port,c=host:port")
-	flags.StringVar(&c.certs, "certs", "", "`folder` with the certificate of this node, from kv certify")
+	flags.Func("admin", "`port` or host:port for the status page, the probes and the command parley, such as 7070;\n"+
+		"a port alone means 127.0.0.1; read-only without -token-file or $"+tokenVariable, func(text string) (err error) {
+		c.admin, err = parseAdminAddress(text)
+		return err
+	})
+	flags.StringVar(&c.tokenFile, "token-file", "", "`file` with the secret that allows changes and backups through -admin")
+	flags.StringVar(&c.certs, "certs", "", "`folder` with the certificate of this node, from kv certify or parley certs")
 	flags.BoolVar(&c.insecure, "insecure", false, "use no TLS between nodes, instead of -certs: anyone on the network can then read and change all data")
 	flags.Var((*cli.Keyword)(&c.mode), "mode", "`mode` ap uses quorums, without a leader; mode cp uses Raft;\n"+
 		"must be the same on all nodes")
@@ -125,6 +133,9 @@ func (c serveConfig) validate(flags *flag.FlagSet) error {
 	if c.mode == modeCP && c.dir == "" {
 		fail("-mode cp needs -data FOLDER, another one for each node")
 	}
+	if c.tokenFile != "" && c.admin == "" {
+		fail("-token-file needs -admin PORT")
+	}
 	if c.restored && c.dir == "" {
 		fail("-restored needs -data FOLDER")
 	}
@@ -172,8 +183,8 @@ func (c serveConfig) validateNodes() error {
 		return fmt.Errorf("-nodes is %q and -name is %q: upper and lower case must match", strings.Join(c.nodes, ","), c.name)
 	case !slices.Contains(c.nodes, c.name) && slices.Contains(cli.List(c.nodes...), c.name):
 		return fmt.Errorf("-nodes is %q: put commas between the names", strings.Join(c.nodes, ","))
-	case c.mode == modeCP && !slices.Contains(c.nodes, c.name):
-		return fmt.Errorf("with -mode cp, -nodes must contain -name, %q", c.name)
+	case c.mode == modeCP && len(c.nodes) > 0 && !slices.Contains(c.nodes, c.name):
+		return fmt.Errorf("with -mode cp, -nodes must contain -name, %q; leave -nodes out on a node that you add later", c.name)
 	}
 	return nil
 }

@@ -76,6 +76,7 @@ func TestWrongArguments(t *testing.T) {
 		{"serve -name a -insecure -nodes A,B,C -peers " + somePeers, "upper and lower case must match"},
 		{"serve -timeout 5", "such as 5s"},
 		{"serve -name a -insecure -restored -peers " + somePeers, "-restored needs -data"},
+		{"serve -name a -insecure -token-file x -peers " + somePeers, "-token-file needs -admin"},
 		{"demo -history x", "-history goes with -mode cp"},
 		{"serve -nmae a", "see kv serve -h"},
 		{"serve -name a -insecure -peers " + somePeers + " more", `takes no argument "more"`},
@@ -105,7 +106,7 @@ func TestCertify(t *testing.T) {
 	var out, errs bytes.Buffer
 	require.Equal(t, cli.ExitOK, exitStatus(t, []string{"certify", "-dir", dir, "a", "b"}, &out, &errs), errs.String())
 	for _, name := range []string{"a", "b"} {
-		config, err := loadTLS(filepath.Join(dir, name))
+		config, err := loadTLS(filepath.Join(dir, name), nil)
 		require.NoError(t, err)
 		require.Len(t, config.Certificates, 1)
 		for _, file := range []string{authorityFile, certificateFile, keyFile} {
@@ -127,7 +128,7 @@ func TestCertify(t *testing.T) {
 
 	require.Equal(t, cli.ExitFailed, exitStatus(t, []string{"certify", "-dir", dir, "a"}, &out, &errs), "certify does not overwrite files")
 	require.Equal(t, cli.ExitFailed, exitStatus(t, []string{"certify", "-dir", dir, "../x"}, &out, &errs))
-	_, err = loadTLS(t.TempDir())
+	_, err = loadTLS(t.TempDir(), nil)
 	require.ErrorIs(t, err, os.ErrNotExist)
 	require.ErrorContains(t, err, "kv certify")
 }

@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/parley-go/parley/admin"
 	"github.com/parley-go/parley/gossip"
 	"github.com/parley-go/parley/transport"
 )
@@ -48,6 +49,7 @@ type clusterStore interface {
 	store
 	waitReady(ctx context.Context) error // until the node has copied all data that it needs
 	info() []section
+	adminPart() admin.Part
 	close() error
 }
 

@@ -28,6 +28,11 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer
 		return err
 	}
 
+	operators, err := c.listenAdmin(log)
+	if err != nil {
+		return err
+	}
+	defer operators.close()
 	clients, err := net.Listen("tcp", c.listen)
 	if err != nil {
 		return err
@@ -47,10 +52,15 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer
 	if err != nil {
 		return errors.Join(err, clients.Close(), transport.Close())
 	}
+	if err := operators.start(node, transport, log); err != nil {
+		return errors.Join(err, node.close(), transport.Close())
+	}
 	log.Info("node started", "node", c.name, "mode", c.mode, "clients", clients.Addr(), "nodes", c.address, "tls", !c.insecure)
 	<-ctx.Done()
 	log.Info("node stops", "node", c.name)
+	operators.handler.Drain("the node is stopping")
 	node.server.shutdown()
+	operators.close()
 	return errors.Join(node.close(), transport.Close())
 }
 
@@ -73,7 +83,7 @@ func (c serveConfig) startTransport(addresses *gossip.Addresses, log *slog.Logge
 	}
 	if !c.insecure {
 		var err error
-		if config.TLS, err = loadTLS(c.certs); err != nil {
+		if config.TLS, err = loadTLS(c.certs, log); err != nil {
 			return nil, err
 		}
 	}
