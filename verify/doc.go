@@ -14,8 +14,8 @@
 //     quorum_nodes_test.go also adds and removes servers.
 //   - simulation_test.go runs nodes of package raft in a simulated network. To run more
 //     seeds: SIM_SEEDS=1000 go test -run Simulated
-//   - operations_test.go follows docs/raft-operations.md.
-//   - quorum_operations_test.go follows docs/quorum-operations.md.
+//   - quorum_commands_test.go restores the backups of kv, and aborts a change of its nodes.
+//   - operate follows the runbooks with the command parley, and tests the page of package admin.
 //   - restart_test.go restarts servers under load, and allows no command to fail.
 //   - durable/ kills Raft nodes whose state machine is a bbolt database.
 //   - pubsub/ kills a process with a durable log while callers append and a group consumes.

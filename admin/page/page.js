@@ -70,7 +70,9 @@ function renderTable(table, writable) {
 function renderProblem(problem) {
   const isError = problem.severity === "error";
   return element("li", { "data-tone": isError ? "bad" : "warn" },
-    element("span", { class: "severity" }, isError ? "Error" : "Warning"), element("b", {}, problem.part), problem.text);
+    element("span", { class: "severity" }, isError ? "Error" : "Warning"),
+    element("b", {}, problem.part),
+    element("span", { class: "text" }, problem.text));
 }
 
 function render(view) {

@@ -107,14 +107,8 @@ func name(s string) Cell                      { return Cell{Text: Name(s)} }
 func state(s string, tone Tone) Cell          { return Cell{Text: Printable(s), Tone: tone} }
 func number[N int | int64 | uint64](n N) Cell { return Cell{Text: Number(n)} }
 
-// share returns a cell with a percentage, and a bar relative to the largest share of the table.
-func share(part, largest float64) Cell {
-	bar := 0.0
-	if largest > 0 {
-		bar = part / largest
-	}
-	return Cell{Text: fmt.Sprintf("%.1f%%", 100*part), Bar: &bar}
-}
+// share returns a cell with a percentage and a bar.
+func share(part float64) Cell { return Cell{Text: fmt.Sprintf("%.1f%%", 100*part), Bar: &part} }
 
 func action[R MemberRequest | RevokeRequest | QueueRequest](label, question, path string, request R) *Action {
 	body, _ := json.Marshal(request) // these types always encode

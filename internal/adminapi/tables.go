@@ -2,8 +2,8 @@ package adminapi
 
 import (
 	"fmt"
-	"math"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -53,7 +53,7 @@ func (r Raft) table() Table {
 	if n := r.FailureTolerance; n != nil && *n > 0 {
 		t.Summary = fmt.Sprintf("Survives %s. %s", Count(*n, "more failure"), t.Summary)
 	} else if n != nil {
-		t.Summary = "Survives no more failure. " + t.Summary
+		t.Summary = "Survives no further failure. " + t.Summary
 	}
 	for _, m := range r.Members {
 		role, tone, lag := "learner", Warn, Cell{}
@@ -66,10 +66,14 @@ func (r Raft) table() Table {
 		if m.Healthy {
 			tone = Good
 		}
-		if r.FailureTolerance != nil {
+		if m.Healthy || m.Lag > 0 { // the lag of a silent member is unknown
 			lag = number(m.Lag)
 		}
-		row := t.Add(name(m.Name), text(role), state(m.State, tone), lag)
+		summary := Shorten(m.State, 100)
+		if r.Leader != "" { // then the problems have the causes
+			summary, _, _ = strings.Cut(summary, ": ")
+		}
+		row := t.Add(name(m.Name), text(role), state(summary, tone), lag)
 		if role == "voter" && m.Healthy {
 			question := fmt.Sprintf("Make %s the leader of %s? Commands wait for a moment.", Name(m.Name), Name(r.Name))
 			row.Action = action("Make leader", question, PathLeader, MemberRequest{Part: r.Name, Name: m.Name})
@@ -129,7 +133,7 @@ func (q Quorum) table() Table {
 		case m.Leaving:
 			status = state("leaving", Warn)
 		case m.Progress < 1:
-			status, copied = state("copying", Warn), Cell{Text: fmt.Sprintf("%.0f%%", math.Floor(100*m.Progress)), Bar: &m.Progress}
+			status, copied = state("copying", Warn), share(m.Progress)
 		}
 		t.Add(name(m.Name), name(m.Zone), status, number(m.Keys), copied)
 	}
@@ -189,7 +193,7 @@ func (q Queue) table(now time.Time) Table {
 			}
 			var redeliver *Action
 			if g.DeadLetters > 0 {
-				question := fmt.Sprintf("Give all dead letters of %s in %s to that group again?", Name(g.Name), Name(topic.Name))
+				question := fmt.Sprintf("Give all dead letters of group %s of %s to that group again?", Name(g.Name), Name(topic.Name))
 				dead.Tone, redeliver = Warn, action("Redeliver", question, PathRedeliver, QueueRequest{Part: q.Name, Topic: topic.Name, Group: g.Name})
 			}
 			t.Add(name(topic.Name), name(g.Name), number(g.Consumers), number(g.Unsettled()), oldest, dead, Cell{}).Action = redeliver
@@ -218,29 +222,22 @@ func (r Replicated) table(now time.Time) Table {
 func (r Ring) table() Table {
 	t := NewTable("Ring", r.Name, "Node", "Zone", "#Weight", "#Share of the keys")
 	t.Summary = Count(len(r.Nodes), "node") + "."
-	largest := 0.0
 	for _, n := range r.Nodes {
-		largest = max(largest, n.Share)
-	}
-	for _, n := range r.Nodes {
-		t.Add(name(n.Name), name(n.Zone), number(n.Weight), share(n.Share, largest))
+		t.Add(name(n.Name), name(n.Zone), number(n.Weight), share(n.Share))
 	}
 	return t
 }
 
 func (b Balancer) table() Table {
 	t := NewTable("Balancer", b.Name, "Backend", "Zone", "State", "#In flight", "#Share of the calls")
-	largest, available := 0.0, 0
-	for _, backend := range b.Backends {
-		largest = max(largest, backend.Share)
-	}
+	available := 0
 	for _, backend := range b.Backends {
 		tone := Warn
 		if backend.State == "available" {
 			tone = Good
 			available++
 		}
-		t.Add(name(backend.Name), name(backend.Zone), state(backend.State, tone), number(backend.InFlight), share(backend.Share, largest))
+		t.Add(name(backend.Name), name(backend.Zone), state(backend.State, tone), number(backend.InFlight), share(backend.Share))
 	}
 	t.Summary = fmt.Sprintf("%s of %s available.", Number(available), Count(len(b.Backends), "backend"))
 	return t

@@ -29,6 +29,16 @@ func Printable(s string) string {
 	return b.String()
 }
 
+// Shorten returns the first characters of s.
+func Shorten(s string, characters int) string {
+	for i := range s {
+		if characters--; characters < 0 {
+			return s[:i] + "…"
+		}
+	}
+	return s
+}
+
 // Name returns a name as it is, or quoted if a reader could not tell what it consists of.
 func Name(s string) string {
 	if s != strings.TrimSpace(s) || s != Printable(s) {

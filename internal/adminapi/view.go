@@ -15,14 +15,15 @@ type View struct {
 
 // View returns the status with at most maxRows rows in each table.
 func (s *Status) View(maxRows int) View {
-	v := View{Node: Name(s.Node), Writable: s.Writable, Headline: state("No problems", Good), Problems: shorten(s.Problems), Tables: s.Tables()}
+	v := View{Node: Name(s.Node), Writable: s.Writable, Headline: state("No problems", Good), Problems: firstProblems(s.Problems), Tables: s.Tables()}
 	if len(s.Problems) > 0 {
 		v.Headline = state(Count(len(s.Problems), "problem"), Warn)
 		if s.Problems[0].Severity == Error {
 			v.Headline.Tone = Bad
 		}
 	}
-	v.Ready, v.CanStop = state(s.Ready.String(), Good), state(s.CanStop.String(), Good)
+	// The problems and the probes have the whole reasons.
+	v.Ready, v.CanStop = state(Shorten(s.Ready.String(), 150), Good), state(Shorten(s.CanStop.String(), 150), Good)
 	if !s.Ready.OK {
 		v.Ready.Tone = Bad
 	}
@@ -49,9 +50,9 @@ func (a Answer) String() string {
 	return "no. " + Printable(strings.Join(a.Reasons, "; "))
 }
 
-// shorten keeps the first problems of each part, so that a host with a thousand groups does not hide
+// firstProblems keeps the first problems of each part, so that a host with a thousand groups does not hide
 // the problems of other parts.
-func shorten(problems []Problem) []Problem {
+func firstProblems(problems []Problem) []Problem {
 	const shown = 6
 	var kept []Problem
 	var long []string
@@ -59,7 +60,7 @@ func shorten(problems []Problem) []Problem {
 	for _, p := range problems {
 		part, _, _ := strings.Cut(p.Part, "/")
 		if counts[part]++; counts[part] <= shown {
-			kept = append(kept, Problem{p.Severity, Name(p.Part), Printable(p.Text)})
+			kept = append(kept, Problem{p.Severity, Name(p.Part), Printable(Shorten(p.Text, 400))})
 		} else if counts[part] == shown+1 {
 			long = append(long, part)
 		}
