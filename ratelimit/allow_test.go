@@ -35,7 +35,7 @@ func TestAllowEqualsAllowN(t *testing.T) {
 					require.NoError(t, want.SetLimit(limits[n], 3))
 				case n < 20:
 					time.Sleep(pauses[n%len(pauses)])
-				case n < 30:
+				case n < 30: // not after each Allow, because Decide takes the lock
 					require.Equal(t, want.Decide(time.Now(), 0), got.Decide(time.Now(), 0), "step %d", step)
 				case n < 35:
 					want.Reserve().Cancel()
@@ -49,7 +49,7 @@ func TestAllowEqualsAllowN(t *testing.T) {
 }
 
 // The clock stands still, so the callers must get exactly the burst.
-func TestConcurrentCallersShareTheBurst(t *testing.T) {
+func TestAllowAndMethodsWithTheLockShareTheBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const burst = 100_000
 		limit := ratelimit.Per(1000, time.Second)

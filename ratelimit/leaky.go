@@ -50,7 +50,7 @@ func (l *Leaky) SetLimit(limit Limit) error { return l.limiter.SetLimit(limit, 1
 
 // Waiting returns how many callers are waiting.
 func (l *Leaky) Waiting() int {
-	l.limiter.mu.Lock()
+	l.limiter.lock()
 	defer l.limiter.mu.Unlock()
 	return l.limiter.waiters.length
 }

@@ -21,11 +21,13 @@ type Limiter struct {
 	// emptyUntil is when the next token comes. Allow sets it when it finds the bucket empty.
 	// It is 0 if tokens may have been given back since then.
 	emptyUntil atomic.Int64
+	// unlocked is the bucket while Allow may take its tokens without mu, and otherwise nil.
+	unlocked atomic.Pointer[bucket]
 
-	mu      sync.Mutex
-	latest  int64     // the latest time of an event; guarded by mu
-	bucket  *bucket   // guarded by mu
-	waiters waitQueue // guarded by mu
+	mu      sync.Mutex // only the method lock locks it
+	latest  int64      // the latest time of an event; guarded by mu
+	bucket  *bucket    // guarded by mu
+	waiters waitQueue  // guarded by mu
 }
 
 // A bucket is the state of a Limiter under one limit. The Limiter replaces the
@@ -36,6 +38,9 @@ type bucket struct {
 	origin int64 // the time on the Limiter's clock at which the bucket's clock is 0
 	tat    int64
 	ramp   *ramp // nil unless the Limiter warms up
+
+	// unlockedTAT replaces tat while the bucket is Limiter.unlocked. Afterwards it is lockedTAT.
+	unlockedTAT atomic.Int64
 
 	// Set when the bucket is replaced. A Reservation can be cancelled after that.
 	next       *bucket
@@ -55,44 +60,6 @@ func New(limit Limit, burst int) (*Limiter, error) {
 	return &Limiter{clock: clock{time.Now()}, latest: neverUsed, bucket: &bucket{gcra: g, tat: neverUsed}}, nil
 }
 
-// Allow takes one token and reports whether there was one. It never blocks.
-func (l *Limiter) Allow() bool {
-	now := l.clock.now()
-	if now < l.emptyUntil.Load() {
-		return false // without the lock, so that an overloaded service denies events quickly
-	}
-	l.mu.Lock()
-	allowed := l.takeUsual(now) || l.allowLocked(now)
-	l.mu.Unlock()
-	return allowed
-}
-
-// takeUsual does what takeLocked does in the usual case of Allow: there is a token, there is no
-// warm-up, and the bucket need not be replaced. Otherwise it changes nothing and returns false.
-func (l *Limiter) takeUsual(now int64) bool {
-	b, latest := l.bucket, max(now, l.latest)
-	elapsed := latest - b.origin
-	if b.ramp != nil || b.limit == Unlimited() || latest-now > tolerance || elapsed < 0 || elapsed > b.maxElapsed {
-		return false
-	}
-	tick := elapsed * b.ticksPerNano
-	tat := max(b.tat, tick) + b.ticksPerToken
-	if tat-tick > b.ticksPerBurst {
-		return false
-	}
-	b.tat, l.latest = tat, latest
-	return true
-}
-
-// allowLocked is Allow for a caller that holds mu.
-func (l *Limiter) allowLocked(now int64) bool {
-	a := l.takeLocked(now, 1)
-	if a.outcome == denied {
-		l.emptyUntil.Store(a.bucket.timeAt(a.newTAT - a.bucket.ticksPerBurst))
-	}
-	return a.allowed()
-}
-
 // AllowN takes n tokens at the time now and reports whether there were enough. If
 // not, it takes none. It never blocks. If n is more than the burst, the result is
 // always false. If n is 0 or less, it is always true.
@@ -100,7 +67,8 @@ func (l *Limiter) allowLocked(now int64) bool {
 // AllowN uses the monotonic reading of now if there is one. Times can be out of order.
 // An earlier time counts as the latest one if they are at most a second apart, or if both
 // lie between New and the present. Otherwise the clock was set back, or an earlier call passed
-// a wrong time. The bucket then keeps its tokens and goes on filling from now.
+// a wrong time. The bucket then keeps its tokens and goes on filling from now. After
+// calls of Allow, the latest time can be any time between the last of them and the present.
 func (l *Limiter) AllowN(now time.Time, n int) bool {
 	a := l.take(l.clock.at(now), n)
 	return a.allowed()
@@ -115,7 +83,7 @@ func (l *Limiter) Decide(now time.Time, n int) Decision {
 
 // Limit returns the current limit and burst.
 func (l *Limiter) Limit() (limit Limit, burst int) {
-	l.mu.Lock()
+	l.lock()
 	defer l.mu.Unlock()
 	return l.bucket.limit, l.bucket.burst
 }
@@ -139,7 +107,7 @@ func (l *Limiter) setLimit(now int64, limit Limit, burst int) error {
 	if err != nil {
 		return err
 	}
-	l.mu.Lock()
+	l.lock()
 	defer l.mu.Unlock()
 	before, after := l.handleOutOfOrderTime(now)
 	l.latest = after
@@ -149,7 +117,7 @@ func (l *Limiter) setLimit(now int64, limit Limit, burst int) error {
 
 // take takes n tokens if there are enough. now is a time on the Limiter's clock.
 func (l *Limiter) take(now int64, n int) attempt {
-	l.mu.Lock()
+	l.lock()
 	defer l.mu.Unlock()
 	return l.takeLocked(now, n)
 }

@@ -23,7 +23,7 @@ func (l *Limiter) Reserve() *Reservation { return l.reserve(l.clock.now(), 1) }
 func (l *Limiter) ReserveN(now time.Time, n int) *Reservation { return l.reserve(l.clock.at(now), n) }
 
 func (l *Limiter) reserve(now int64, n int) *Reservation {
-	l.mu.Lock()
+	l.lock()
 	defer l.mu.Unlock()
 	a := l.takeLocked(now, n)
 	r := &Reservation{limiter: l, attempt: a, at: now, ok: a.allowed()}
@@ -59,14 +59,14 @@ func (r *Reservation) delay(now int64) time.Duration {
 // because later reservations keep their delays. Cancel does not give back tokens that the
 // bucket has already regained since Reserve. Calling Cancel again has no effect.
 func (r *Reservation) Cancel() {
-	r.limiter.mu.Lock()
+	r.limiter.lock()
 	defer r.limiter.mu.Unlock()
 	r.cancel(r.limiter.clock.now())
 }
 
 // CancelAt is like Cancel, at the time now.
 func (r *Reservation) CancelAt(now time.Time) {
-	r.limiter.mu.Lock()
+	r.limiter.lock()
 	defer r.limiter.mu.Unlock()
 	r.cancel(r.limiter.clock.at(now))
 }
@@ -81,7 +81,7 @@ func (r *Reservation) cancel(now int64) {
 
 // refund gives back the tokens that an attempt took, as far as that is possible.
 func (l *Limiter) refund(now int64, a attempt) {
-	l.mu.Lock()
+	l.lock()
 	defer l.mu.Unlock()
 	l.refundLocked(now, a)
 }

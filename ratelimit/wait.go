@@ -68,7 +68,7 @@ type waiter struct {
 // takeOrEnqueue takes n tokens. If there are too few, it returns a waiter at the end
 // of the queue.
 func (l *Limiter) takeOrEnqueue(ctx context.Context, n, maxWaiters int) (*waiter, error) {
-	l.mu.Lock()
+	l.lock()
 	defer l.mu.Unlock()
 	now := l.clock.now()
 	a := l.takeLocked(now, n)
@@ -127,7 +127,7 @@ func (l *Limiter) await(ctx context.Context, w *waiter) error {
 // checkReady reports whether w is ready. If not, and if w is the first waiter, wait is the
 // time until it is.
 func (l *Limiter) checkReady(w *waiter) (wait time.Duration, ready bool) {
-	l.mu.Lock()
+	l.lock()
 	defer l.mu.Unlock()
 	now := l.clock.now()
 	l.releaseReady(now)
@@ -156,7 +156,7 @@ func (l *Limiter) releaseReady(now int64) {
 // giveUp removes a waiter from the queue. The waiters behind it in its block move up.
 // It returns false if the waiter is ready.
 func (l *Limiter) giveUp(w *waiter) bool {
-	l.mu.Lock()
+	l.lock()
 	defer l.mu.Unlock()
 	l.releaseReady(l.clock.now())
 	if w.ready {
