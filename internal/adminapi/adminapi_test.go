@@ -73,8 +73,7 @@ func FuzzView(f *testing.F) {
 				}
 			}
 		}
-		for _, text := range texts {
-			require.True(t, utf8.ValidString(text) && !strings.ContainsFunc(text, func(r rune) bool { return !unicode.IsPrint(r) }), "%q", text)
-		}
+		all := strings.Join(texts, " ")
+		require.True(t, utf8.ValidString(all) && !strings.ContainsFunc(all, func(r rune) bool { return !unicode.IsPrint(r) }), "%q", all)
 	})
 }
