@@ -32,7 +32,9 @@ func (n *Node) apply(decision *core.Message) error {
 		}
 	}
 	if len(commands) > 0 {
-		if err := n.config.StateMachine.Apply(commands); err != nil {
+		n.watch.begin("StateMachine.Apply")
+		err := n.config.StateMachine.Apply(commands)
+		if n.watch.end(); err != nil {
 			return fmt.Errorf("applying batch %d: %w", decision.Number, err)
 		}
 	}
@@ -81,6 +83,8 @@ func (n *Node) query(query []byte) result {
 	if !ok {
 		return result{failed, []byte("the StateMachine is no raft.Querier")}
 	}
+	n.watch.begin("StateMachine.Query")
+	defer n.watch.end()
 	answer, err := querier.Query(n.ctx, bytes.Clone(query))
 	if err != nil {
 		return result{failed, []byte(err.Error())}

@@ -61,7 +61,7 @@ func (n *Node) startJob(job *snapshotJob, fill func(ctx context.Context, write f
 func (n *Node) finishJob() error {
 	job := n.job
 	job.cancel()
-	<-job.done
+	n.awaitSnapshot(job.done)
 	n.job = nil
 	if job.err != nil {
 		if !errors.Is(job.err, context.Canceled) {
@@ -81,8 +81,16 @@ func (n *Node) finishJob() error {
 		n.archive.setCheckpoint(job.manifest, n.served.oldest(), 4*int64(n.config.CheckpointBytes))
 		n.count(&n.stats.Checkpoints, 1)
 	}
+	n.watch.begin("Storage.Compact")
+	defer n.watch.end()
 	n.setSnapshotProblem(job.manifest.number, n.config.Storage.Compact(job.index))
 	return nil
+}
+
+func (n *Node) awaitSnapshot(step <-chan struct{}) {
+	n.watch.begin("a snapshot to be written")
+	defer n.watch.end()
+	<-step
 }
 
 // checkpointIsDue takes the bytes of all batches up to and including the decision.
@@ -99,7 +107,7 @@ func (n *Node) startCheckpoint(last core.Position, index uint64) error {
 		}
 		if !job.transfer {
 			// If nodes with slow snapshots skipped some, they might never sign the same one.
-			<-job.written
+			n.awaitSnapshot(job.written)
 			select {
 			case <-job.done:
 			case <-time.After(n.config.Timeout / 4):
@@ -113,8 +121,9 @@ func (n *Node) startCheckpoint(last core.Position, index uint64) error {
 	if err := n.log.flush(); err != nil {
 		return err
 	}
+	n.watch.begin("StateMachine.Snapshot")
 	writeState, err := n.config.StateMachine.Snapshot()
-	if err != nil {
+	if n.watch.end(); err != nil {
 		n.setSnapshotProblem(last.Number, err)
 		return nil
 	}

@@ -30,10 +30,12 @@
 // # The state machine
 //
 //   - Results, answers to queries, and snapshots must have the same bytes on all nodes. Sort the
-//     keys of maps. If snapshots differ, the log grows, and [Status] says so.
+//     keys of maps. If snapshots differ, the log grows, and [Status] says so. So a wrong state
+//     shows at the next checkpoint, not earlier. Remove the cause and restart the node: it builds
+//     its state anew from a checkpoint that f+1 members have signed, and from its log.
 //   - Every client and every member can propose any bytes. Refuse a bad command in its Result,
-//     because an error from Apply stops every node. Apply does not learn the sender. If rights
-//     differ, put a signature into the command.
+//     because an error from Apply stops every node, also after a restart, until Apply is
+//     corrected. Apply does not learn the sender. If rights differ, put a signature into the command.
 //   - It must be empty at Start. A raft.DurableStateMachine is refused.
 //
 // # What to know

@@ -29,6 +29,8 @@ type peer struct {
 	queued atomic.Int64  // bytes in the inbox
 	calls  atomic.Int32  // its fetches that this node handles at present
 	fetch  chan struct{} // tells its goroutine to ask for decisions
+	// otherGroup means that it has numbered or signed a message as no member of this Group would.
+	otherGroup atomic.Bool
 }
 
 func newPeer(name string, member int) *peer {
@@ -72,7 +74,10 @@ func (n *Node) peerNamed(name string) *peer {
 func (n *Node) receiveMessage(from string, body []byte) {
 	p, m := n.peerNamed(from), new(core.Message)
 	switch {
-	case p == nil || decode(bytes.Clone(body), m.Code) != nil || m.From != p.member:
+	case p == nil || decode(bytes.Clone(body), m.Code) != nil:
+		n.count(&n.stats.Rejected, 1)
+	case m.From != p.member:
+		p.otherGroup.Store(true)
 		n.count(&n.stats.Rejected, 1)
 	case p.enqueue(inboxMessage{m, int64(len(body))}):
 		signal(n.arrived)

@@ -14,6 +14,7 @@ const term = 1
 // an entry up to which all records are about batches that the snapshot contains.
 type recordLog struct {
 	storage   raft.Storage
+	watch     *watch
 	last      uint64 // index, including unsaved entries
 	unsaved   []raft.Entry
 	voted     *core.Batch // of the last Propose record; a Decision for it is saved without it
@@ -54,6 +55,8 @@ func (l *recordLog) flush() error {
 	}
 	entries := l.unsaved
 	l.unsaved = nil
+	l.watch.begin("Storage.Save")
+	defer l.watch.end()
 	if err := l.storage.Save(raft.Batch{Hard: raft.HardState{Term: term}, Entries: entries}); err != nil {
 		return fmt.Errorf("saving the log: %w", err)
 	}

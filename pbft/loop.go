@@ -56,6 +56,9 @@ func (n *Node) nextMessage() *core.Message {
 		case m := <-p.inbox:
 			p.queued.Add(-m.size)
 			signal(n.arrived) // more may wait
+			if m.Kind == core.Report && n.core.FirstVote() == 0 {
+				p.otherGroup.Store(!n.signer.Verify(m.Statement, m.Vote))
+			}
 			return m.Message
 		default:
 		}

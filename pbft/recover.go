@@ -82,6 +82,8 @@ func (n *Node) lastCheckpointIn(records []savedRecord) (number uint64) {
 
 // restore replaces the state with the newest snapshot of the storage.
 func (n *Node) restore() (core.Position, error) {
+	n.watch.begin("StateMachine.Restore")
+	defer n.watch.end()
 	s, err := openSnapshot(n.config.Storage)
 	if err != nil {
 		return core.Position{}, err

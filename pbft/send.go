@@ -34,7 +34,7 @@ func (n *Node) send(d delivery, service string, body []byte) {
 	attempt := n.attempts[d] + 1
 	if attempt == 1 || attempt == 4 || attempt%32 == 16 {
 		if err := n.config.Transport.Send(n.signer.names[d.to], service, body); err != nil {
-			n.sendError = err
+			n.sendError, n.sendErrorTick = err, n.ticks
 			return // no copy is queued, so the attempt does not count
 		}
 	}

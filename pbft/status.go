@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -39,6 +40,7 @@ func (n *Node) Status() Status {
 	n.mu.Unlock()
 	s.Decided, s.Checkpoint, s.LogBytes = n.archive.summary()
 	_, s.Waiting = n.pool.head()
+	s.Problem = cmp.Or(n.watch.problem(n.config.Timeout), s.Problem)
 	if err := context.Cause(n.ctx); err != nil {
 		s.Ready, s.Problem = false, err.Error()
 	}
@@ -69,11 +71,17 @@ func (n *Node) problem() (text string) {
 	next, quorum := n.core.Last().Number+1, core.Quorum(len(n.signer.names))
 	switch {
 	case n.core.FirstVote() == 0:
-		var names []string
+		var names, differing []string
 		for _, member := range n.core.Unreported() {
-			names = append(names, n.signer.names[member])
+			name := n.signer.names[member]
+			if names = append(names, name); n.peerNamed(name).otherGroup.Load() {
+				differing = append(differing, name)
+			}
 		}
 		text = fmt.Sprintf("the disk was empty, so %d other members with the same Group must answer, and %q have not", quorum, names)
+		if len(differing) > 0 {
+			text += fmt.Sprintf("; %q seem to have other names or keys in Group.Members than this node", differing)
+		}
 	case n.isTransferring():
 		text = fmt.Sprintf("fetching checkpoint %d", n.job.manifest.number)
 	case !n.core.Ready():
@@ -83,7 +91,8 @@ func (n *Node) problem() (text string) {
 	default:
 		return n.snapshotProblem
 	}
-	if n.sendError != nil {
+	// Messages are repeated within four time-outs, so an older error no longer applies.
+	if n.sendError != nil && n.ticks-n.sendErrorTick <= 5*ticksPerTimeout {
 		text += "; " + n.sendError.Error()
 	}
 	if n.snapshotProblem != "" {

@@ -1,0 +1,179 @@
+package pbft
+
+import (
+	"context"
+	"errors"
+	"io"
+	"maps"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// hooked is a Storage and a StateMachine that tells a test of each call.
+type hooked struct {
+	raft.Storage
+	*text
+	before func(call string)
+}
+
+func (h hooked) Save(b raft.Batch) error {
+	h.before("Storage.Save")
+	return h.Storage.Save(b)
+}
+
+func (h hooked) Compact(index uint64) error {
+	h.before("Storage.Compact")
+	return h.Storage.Compact(index)
+}
+
+func (h hooked) Apply(commands []raft.Command) error {
+	h.before("StateMachine.Apply")
+	return h.text.Apply(commands)
+}
+
+func (h hooked) Query(ctx context.Context, query []byte) ([]byte, error) {
+	h.before("StateMachine.Query")
+	return h.text.Query(ctx, query)
+}
+
+func (h hooked) Restore(r io.Reader) error {
+	h.before("StateMachine.Restore")
+	return h.text.Restore(r)
+}
+
+func (h hooked) Snapshot() (func(io.Writer) error, error) {
+	h.before("StateMachine.Snapshot")
+	write, err := h.text.Snapshot()
+	return func(w io.Writer) error {
+		h.before("a snapshot to be written")
+		return write(w)
+	}, err
+}
+
+func TestCallThatHangsIsNamed(t *testing.T) {
+	for _, call := range []string{
+		"Storage.Save", "Storage.Compact", "a snapshot to be written",
+		"StateMachine.Apply", "StateMachine.Query", "StateMachine.Snapshot", "StateMachine.Restore",
+	} {
+		t.Run(call, func(t *testing.T) {
+			var hanging atomic.Pointer[context.Context]
+			s := setup{checkpoints: 2, configure: func(name string, config *Config) {
+				if name == "d" {
+					h := hooked{config.Storage, new(text), func(called string) {
+						if ctx := hanging.Load(); ctx != nil && called == call {
+							<-(*ctx).Done()
+						}
+					}}
+					config.Storage, config.StateMachine = h, h
+				}
+			}}
+			simulate(t, s, func(c *cluster) {
+				ctx, release := context.WithCancel(context.Background())
+				defer release()
+				hanging.Store(&ctx)
+				if call == "StateMachine.Restore" {
+					c.crash("d")
+					delete(c.disks, "d")
+				}
+				_, err := c.ann.Query(c.within(time.Minute), nil)
+				c.NoError(err)
+				c.propose(5, "x")
+				if c.nodes["d"] == nil {
+					c.start("d")
+				}
+				c.pass(5 * time.Second)
+				c.Contains(c.nodes["d"].Status().Problem, "for "+call)
+
+				release()
+				c.pass(5 * time.Second)
+				c.Empty(c.nodes["d"].Status().Problem)
+				c.Equal(c.nodes["a"].Status().Decided, c.nodes["d"].Status().Decided)
+			})
+		})
+	}
+}
+
+func TestMemberWithAnotherGroupIsNamed(t *testing.T) {
+	for mistake, member := range map[string]string{"wrong key": "a", "extra member": "0"} {
+		t.Run(mistake, func(t *testing.T) {
+			wrong := false
+			s := setup{configure: func(name string, config *Config) {
+				if wrong && name == "d" {
+					config.Group.Members = maps.Clone(config.Group.Members)
+					config.Group.Members[member] = publicOf("somebody")
+				}
+			}}
+			simulate(t, s, func(c *cluster) {
+				wrong = true
+				c.replaceDisk("d")
+				c.replaceDisk("c")
+				c.pass(5 * time.Second)
+				c.Contains(c.nodes["c"].Status().Problem, `["d"] seem to have other names or keys`)
+				c.Contains(c.nodes["d"].Status().Problem, `"c"] seem to have other names or keys`)
+			})
+		})
+	}
+}
+
+func TestMemberThatHasStartedIsNotCalledUnreachable(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		n, err := Start(Config{Group: groupOf(4), Key: keyOf("a"), Transport: w.Join("a"), Storage: raft.NewMemoryStorage(), StateMachine: new(text)})
+		require.NoError(w.T(), err)
+		defer n.Close()
+		w.Join("b")
+		w.Join("c")
+		time.Sleep(10 * time.Second)
+		require.Contains(w.T(), n.Status().Problem, "unreachable")
+		w.Join("d")
+		time.Sleep(6 * time.Second)
+		require.NotContains(w.T(), n.Status().Problem, "unreachable")
+	})
+}
+
+func TestRestartRepairsAWrongState(t *testing.T) {
+	simulate(t, setup{checkpoints: 2}, func(c *cluster) {
+		c.propose(2, "x")
+		c.pass(time.Second)
+		c.NoError(c.nodes["b"].config.StateMachine.Restore(strings.NewReader("wrong")))
+		c.propose(2, "y")
+		c.pass(time.Second)
+		c.Contains(c.nodes["b"].Status().Problem, "the snapshot differs")
+		c.crash("b")
+		c.start("b")
+		c.ready("b")
+		c.expect("xxyy")
+		c.Empty(c.nodes["b"].Status().Problem)
+	})
+}
+
+type refusing struct{ text }
+
+func (*refusing) Apply([]raft.Command) error { return errors.New("unknown command") }
+
+func TestGroupGoesOnWhenApplyIsCorrected(t *testing.T) {
+	corrected := false
+	s := setup{configure: func(_ string, config *Config) {
+		if !corrected {
+			config.StateMachine = new(refusing)
+		}
+	}}
+	simulate(t, s, func(c *cluster) {
+		_, err := c.ann.Propose(c.within(time.Second), []byte("x"))
+		c.ErrorIs(err, ErrUncertain)
+		for _, name := range c.names {
+			c.ErrorIs(c.nodes[name].Close(), ErrFailed)
+			c.Crash(name)
+		}
+		corrected = true
+		c.start(c.names...)
+		c.propose(1, "y")
+		c.expect("xy")
+	})
+}
