@@ -30,7 +30,8 @@
 //     compare-and-set, a lock or a counter.
 //
 // Both stores keep their data in a [Memory], or on disk with the module
-// [github.com/parley-go/parley/quorum/bolt].
+// [github.com/parley-go/parley/quorum/bolt]. For more keys than fit into memory, and for
+// faster writes, use the module [github.com/parley-go/parley/quorum/pebble].
 //
 // # Guarantees of a Store
 //
@@ -53,7 +54,8 @@
 //     the first read or write succeeds.
 //   - [Store.Reconfigure] adds and removes members while reads and writes go on.
 //   - Replicas compare their keys every second and copy what they have missed. For
-//     this, a node keeps each of its keys in memory, with about 110 bytes more.
+//     this, a node keeps each of its keys in memory, with about 110 bytes more, unless its
+//     Storage is that of pebble.
 //   - A deleted key takes space for an hour, and for as long as any member is down.
 //     Remove members that are gone for good.
 //   - If W or more replicas of a key have lost their data, or a node has run with an old

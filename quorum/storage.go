@@ -64,10 +64,12 @@ type Entry struct {
 	Record Record
 }
 
-// A Storage keeps the records of one node: [Memory] in memory, and package
-// [github.com/parley-go/parley/quorum/bolt] on disk. Its methods are called
-// concurrently, but two writes of one key never overlap. Nothing else may change the
-// records while the node runs.
+// A Storage keeps the records of one node: [Memory] in memory, and the packages
+// [github.com/parley-go/parley/quorum/bolt] and [github.com/parley-go/parley/quorum/pebble] on
+// disk. Package [github.com/parley-go/parley/quorum/quorumtest] tests others.
+//
+// The methods are called concurrently, but two writes of one key never overlap. Nothing else
+// may change the records while the node runs.
 //
 // After a crash, a Storage must have every change for which Put, Delete or SaveState
 // had returned nil. If it cannot guarantee that, it must come back empty, without the

@@ -1,0 +1,128 @@
+package pebble
+
+import (
+	"encoding/binary"
+	"fmt"
+	"runtime"
+	"slices"
+	"sync"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/parley-go/parley/quorum/internal/hashtree"
+)
+
+// minFreeBytes is the space that records must leave on the disk. Pebble needs it for its log and
+// its list of tables, where it cannot survive a failed write.
+const minFreeBytes = 64 << 20
+
+// A change replaces a record or the state.
+type change struct {
+	key, value []byte         // in Pebble; a nil value deletes the key
+	old, entry hashtree.Entry // of the record before and after
+}
+
+// A commitQueue collects changes while a commit is in progress. Commits run one after the other,
+// because each one writes sums that depend on the previous one.
+type commitQueue struct {
+	running sync.Mutex // held during a commit
+
+	mu   sync.Mutex
+	next *batch // guarded by mu
+}
+
+type batch struct {
+	changes []change
+	done    chan struct{}
+	err     error // valid when done is closed
+}
+
+// commit adds a change to the next batch and waits for its commit. The first writer of a batch
+// commits it.
+func (s *Storage) commit(c change) error {
+	q := &s.commits
+	q.mu.Lock()
+	first := q.next == nil
+	if first {
+		q.next = &batch{done: make(chan struct{})}
+	}
+	b := q.next
+	b.changes = append(b.changes, c)
+	q.mu.Unlock()
+	if first {
+		q.running.Lock()
+		runtime.Gosched() // lets the other writers that are ready share this sync
+		q.mu.Lock()
+		q.next = nil
+		q.mu.Unlock()
+		b.err = s.use(func() error { return s.write(b.changes) })
+		q.running.Unlock()
+		close(b.done)
+	}
+	<-b.done
+	return b.err
+}
+
+// write writes the changes, and their effect on the index, in one synced batch.
+func (s *Storage) write(changes []change) error {
+	if err := s.checkSpace(changes); err != nil {
+		return err
+	}
+	b, totals, buckets := s.db.NewBatch(), s.sums.getTotals(), make(map[uint16]uint64, len(changes))
+	for _, c := range changes {
+		c.addTo(b)
+		if totals.Replace(c.old, c.entry); c.old.Digest != c.entry.Digest {
+			bucket := bucketOf(c.old.Hash | c.entry.Hash) // the two are equal, unless one is zero
+			if _, ok := buckets[bucket]; !ok {
+				buckets[bucket] = s.sums.ofBucket(bucket)
+			}
+			buckets[bucket] += c.entry.Digest - c.old.Digest
+		}
+	}
+	for bucket, sum := range buckets {
+		set(b, bucketKey(bucket), binary.BigEndian.AppendUint64(nil, sum))
+	}
+	set(b, []byte{totalsTag}, encodeTotals(totals))
+	if err := b.Commit(pebble.Sync); err != nil {
+		return s.fail(err)
+	}
+	s.sums.update(buckets, totals)
+	return b.Close()
+}
+
+func (s *Storage) checkSpace(changes []change) error {
+	if !slices.ContainsFunc(changes, func(c change) bool { return c.entry.Key != "" }) {
+		return nil
+	}
+	if usage, err := s.files.GetDiskUsage(s.dir); err == nil && usage.AvailBytes < minFreeBytes { // not all file systems can tell
+		return fmt.Errorf("the disk is full: it has %d MiB free, and must keep %d", usage.AvailBytes>>20, minFreeBytes>>20)
+	}
+	return nil
+}
+
+func (c change) addTo(b *pebble.Batch) {
+	set(b, c.key, c.value)
+	if end, ok := c.old.End(); ok {
+		set(b, entryKey(endTag, uint64(end), c.old.Key), nil)
+	}
+	if c.entry.Key == "" {
+		if c.old.Key != "" {
+			set(b, entryKey(hashTag, c.old.Hash, c.old.Key), nil)
+		}
+		return
+	}
+	value := encodeEntry(c.entry)
+	set(b, entryKey(hashTag, c.entry.Hash, c.entry.Key), value)
+	if end, ok := c.entry.End(); ok {
+		set(b, entryKey(endTag, uint64(end), c.entry.Key), value)
+	}
+}
+
+// set sets a key, or deletes it if value is nil. That never fails in a batch without an index.
+func set(b *pebble.Batch, key, value []byte) {
+	if value == nil {
+		_ = b.Delete(key, nil)
+	} else {
+		_ = b.Set(key, value, nil)
+	}
+}

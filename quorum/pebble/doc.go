@@ -1,0 +1,40 @@
+// Package pebble keeps the data of a quorum store in a directory, and may have far more keys than
+// fit into memory.
+//
+//	storage, err := pebble.Open("/var/lib/shop/quorum", pebble.Config{})
+//	...
+//	defer storage.Close()
+//	store, err := quorum.Start(quorum.Config{Transport: t, Ring: r, Storage: storage})
+//	...
+//	defer store.Close()
+//
+// # Choosing between pebble and bolt
+//
+//   - With this package, the index of the keys is on disk, too. The memory of a node and the time
+//     of its start hardly depend on the number of keys. Writes are faster, and data is compressed.
+//   - Package bolt has one file and one dependency, reads faster, and repairs damaged pages itself.
+//     A node on bolt keeps all keys in memory, and reads all records when it starts.
+//
+// Nodes with either Storage work in one cluster. To change the Storage of a node, start it
+// with an empty one, and wait until it is ready before you change the next node.
+//
+// # What to know
+//
+//   - A write returns when it is synced to disk. Concurrent writes share a sync.
+//   - Writes of records fail while the disk has less than 64 MiB free. Reads go on.
+//   - If the disk fails a write to the log, all calls fail until the process is restarted.
+//     If it fails a write to the list of tables, Pebble cannot go on, and the process panics.
+//   - [Storage.WriteTo] makes a backup while the node runs. To start a node from a backup,
+//     set quorum.Config.Restored.
+//   - The node uses the index only if its Storage is, or embeds, a *Storage. A type that embeds
+//     one must not change keys or records.
+//   - The files *.log are data. If all of them are missing, the node recovers from its peers.
+//
+// # Damage
+//
+// Every block has a checksum, and the node slowly reads all records in the background. It fetches
+// the records of a damaged block from the other owners. But the block stays, and keeps Pebble from
+// compacting its table. So Status.Err reports it until you replace the directory with an empty one.
+//
+// The directory is a database of github.com/cockroachdb/pebble, a log-structured merge tree.
+package pebble

@@ -1,0 +1,192 @@
+package pebble
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"path/filepath"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/parley-go/parley/internal/disk"
+	"github.com/parley-go/parley/internal/validate"
+	"github.com/parley-go/parley/quorum"
+)
+
+// DefaultCacheBytes is the default of Config.CacheBytes.
+const DefaultCacheBytes = 96 << 20
+
+// memTableBytes is the size of the recent writes that Pebble sorts in memory, and so about the
+// size of the log that it reads after a crash. It counts two of them toward the cache.
+const memTableBytes = 16 << 20
+
+// Empty files beside those of Pebble.
+const (
+	markerFile     = "QUORUM"     // says that this package has made the directory, and is its lock
+	incompleteFile = "INCOMPLETE" // records were lost, and the node has not saved a state since it learned that
+)
+
+// ErrLocked means that the directory is open already, in this process or in another one.
+var ErrLocked = errors.New("directory is in use")
+
+// Config configures a [Storage]. The zero value is a good default.
+type Config struct {
+	// CacheBytes is the memory for recent writes and for blocks of tables: at least 40 MiB, default
+	// [DefaultCacheBytes]. Reads and writes are faster if it has 4 bytes or more for each key.
+	CacheBytes int64
+	// Logger receives the errors of Pebble's background work, and its other messages at the level
+	// debug: default none.
+	Logger *slog.Logger
+}
+
+// Open opens a directory, and creates it if it does not exist. It reads no records.
+//
+// Errors: [ErrLocked], [quorum.ErrInvalid], [quorum.ErrCorrupt], [quorum.ErrNewerFormat],
+// and those of the file system and of Pebble.
+func Open(dir string, c Config) (*Storage, error) {
+	const minCacheBytes = 2*memTableBytes + 8<<20
+	check := validate.New(quorum.ErrInvalid, "Config")
+	check.Field(c.CacheBytes == 0 || c.CacheBytes >= minCacheBytes, "CacheBytes", c.CacheBytes, fmt.Sprint("at least ", minCacheBytes))
+	if err := check.Err(); err != nil {
+		return nil, err
+	}
+	if dir == "" {
+		return nil, fmt.Errorf("%w: the path of the directory is empty", quorum.ErrInvalid)
+	}
+	lock, err := lockDirectory(dir)
+	if err != nil {
+		return nil, withDirectory(dir, err)
+	}
+	s, err := open(vfs.Default, dir, c)
+	if err != nil {
+		return nil, errors.Join(err, lock.Close())
+	}
+	s.lock = lock
+	return s, nil
+}
+
+func hasFile(names []string, pattern string) bool {
+	return slices.ContainsFunc(names, func(name string) bool {
+		matches, _ := filepath.Match(pattern, name)
+		return matches
+	})
+}
+
+func hasTables(names []string) bool { return hasFile(names, "*.sst") }
+func hasLogs(names []string) bool   { return hasFile(names, "[0-9]*.log") }
+
+// lockDirectory refuses the database of another program, because Pebble would change it.
+func lockDirectory(dir string) (io.Closer, error) {
+	files := disk.OS{}
+	if err := files.MakeDir(dir); err != nil {
+		return nil, err
+	}
+	names, err := files.List(dir)
+	if err != nil {
+		return nil, err
+	}
+	if (hasTables(names) || hasLogs(names)) && !hasFile(names, markerFile) {
+		return nil, fmt.Errorf("%w: the directory has a database, but no file %s: it is not that of a quorum store, or only a part of a backup", quorum.ErrInvalid, markerFile)
+	}
+	lock, err := files.Lock(filepath.Join(dir, markerFile))
+	if errors.Is(err, disk.ErrLocked) {
+		return nil, ErrLocked
+	}
+	return lock, err
+}
+
+// open opens a directory that exists.
+func open(files vfs.FS, dir string, c Config) (*Storage, error) {
+	s := &Storage{files: files, dir: dir}
+	if err := s.use(func() error { return s.open(c) }); err != nil {
+		if s.db != nil && !s.holdsLocks.Load() {
+			_ = s.db.Close() // the first error says more
+		}
+		return nil, err
+	}
+	return s, nil
+}
+
+func (s *Storage) open(c Config) error {
+	names, err := s.files.List(s.dir)
+	if err != nil {
+		return err
+	}
+	if err := s.files.RemoveAll(s.files.PathJoin(s.dir, backupsDir)); err != nil {
+		return err
+	}
+	s.incomplete.Store(hasFile(names, incompleteFile))
+	if hasTables(names) && !hasLogs(names) { // Pebble would silently lack the latest writes
+		if err := createFile(s.files, s.dir, incompleteFile); err != nil {
+			return err
+		}
+		s.incomplete.Store(true)
+	}
+	options := s.options(c)
+	options.ErrorIfNotExists = hasTables(names) || hasLogs(names) // a new database would delete them
+	if s.db, err = pebble.Open(s.dir, options); errors.Is(err, pebble.ErrDBDoesNotExist) {
+		return fmt.Errorf("%w: the directory has data, but its list of tables is missing: %w", quorum.ErrCorrupt, err)
+	}
+	if err != nil {
+		return err
+	}
+	return s.loadSums()
+}
+
+func (s *Storage) options(c Config) *pebble.Options {
+	o := &pebble.Options{
+		FS:                    s.files,
+		FormatMajorVersion:    pebble.FormatTableFormatV6, // can tell a damaged log from one that a crash has cut short
+		CacheSize:             cmp.Or(c.CacheBytes, DefaultCacheBytes),
+		MemTableSize:          memTableBytes,
+		L0StopWritesThreshold: 32,
+		Logger:                logger{cmp.Or(c.Logger, slog.New(slog.DiscardHandler))},
+		EventListener:         &pebble.EventListener{DataCorruption: s.noteDamage},
+	}
+	for i := range o.Levels {
+		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
+	}
+	return o
+}
+
+func (s *Storage) noteDamage(info pebble.DataCorruptionInfo) {
+	err := fmt.Errorf("pebble: %w: %s has a damaged block: when the other members are ready, start the node with an empty directory", quorum.ErrCorrupt, info.Path)
+	s.damage.CompareAndSwap(nil, &err)
+}
+
+// createFile creates an empty file that survives a crash.
+func createFile(files vfs.FS, dir, name string) error {
+	file, err := files.Create(files.PathJoin(dir, name), vfs.WriteCategoryUnspecified)
+	if err != nil {
+		return err
+	}
+	parent, err := files.OpenDir(dir)
+	if err != nil {
+		return errors.Join(err, file.Close())
+	}
+	return errors.Join(file.Sync(), file.Close(), parent.Sync(), parent.Close())
+}
+
+// A logger is a pebble.Logger.
+type logger struct{ log *slog.Logger }
+
+func (l logger) Infof(format string, args ...any) {
+	l.log.Debug("pebble: " + fmt.Sprintf(format, args...))
+}
+
+func (l logger) Errorf(format string, args ...any) {
+	l.log.Error("pebble: " + fmt.Sprintf(format, args...))
+}
+
+// Fatalf must not return, because Pebble would go on as if the disk had taken its write.
+func (l logger) Fatalf(format string, args ...any) {
+	l.Errorf(format, args...)
+	panic(fatalError{fmt.Errorf(format, args...)})
+}
+
+type fatalError struct{ error }
