@@ -93,11 +93,16 @@ func (m *messenger) exchange(ctx context.Context, to string, q request, reply me
 	if err != nil || h.format == core.Format2 && q.kind == adoptView { // release 2 answers it with no bytes
 		return nil, size, err
 	}
-	other, err = decodeReply(data, h.format, reply)
-	if failure, ok := err.(*transport.RemoteError); ok { // decodeReply does not wrap it
-		failure.Node, failure.Service = to, m.config.Service
-	}
+	other, err = m.decodeReplyOf(to, data, h.format, reply)
 	return other, size, err
+}
+
+func (m *messenger) decodeReplyOf(peer string, data []byte, format uint8, reply message) (other *core.Introduction, err error) {
+	other, err = decodeReply(data, format, reply)
+	if failure, ok := err.(*transport.RemoteError); ok { // decodeReply does not wrap it
+		failure.Node, failure.Service = peer, m.config.Service
+	}
+	return other, err
 }
 
 // decodeReply decodes a reply. If its sender has introduced itself, it returns that instead.

@@ -16,6 +16,7 @@ type received struct {
 	key          keyRequest
 	repair       repairRequest
 	list         Range
+	batch        batchRequest
 	greeting     core.Greeting
 	proposal     core.Proposal
 	introduction *core.Introduction
@@ -25,6 +26,8 @@ func (q *received) decode(c *codec.Codec) {
 	switch q.header.code(c); q.kind {
 	case fetchRecords, compareRanges:
 		q.repair.code(c)
+	case keyBatch:
+		q.batch.code(c)
 	case listKeys:
 		q.list.code(c)
 	case getReport:
@@ -80,6 +83,9 @@ func (n *node) handleInView(ctx context.Context, s *core.State, from string, q *
 		}
 		report, err := n.handleGetReport(s, from, q.greeting)
 		return report.Code, err
+	case keyBatch:
+		replies := n.handleBatch(ctx, s, q.batch)
+		return replies.code, nil
 	case listKeys:
 		page, err := n.handleList(s.View(), q.list)
 		return page.code, err

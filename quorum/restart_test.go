@@ -72,6 +72,7 @@ func TestANodeWithoutDataCopiesItFromOthers(t *testing.T) {
 		for i := range 1000 {
 			c.put("b", key(i), key(i))
 		}
+		time.Sleep(time.Second) // the last writes reach a
 		c.stopAndWipe("a")
 		c.put("b", "late", "x")
 		a := c.start("a")

@@ -17,7 +17,7 @@ const (
 	maxOwners = 2 * MaxReplicas // of a key while the members change
 	maxRecord = 2 << 20         // bytes of a Record.Value; above MaxValue only for merged siblings
 	maxPage   = 62 << 10        // bytes of a reply of repair, unless a single element is larger
-	maxBatch  = 256             // ranges or keys in a request of repair
+	maxBatch  = 256             // ranges or keys in a request
 )
 
 // A requestKind says what a request asks for.
@@ -40,7 +40,11 @@ const (
 	prepareSibling // keyRequest: return the record that a siblingWrite would give
 	releaseSibling // keyRequest: that record will never be stored
 	listKeys       // Range: return a listReply
+	keyBatch       // batchRequest: return a batchReply
 )
+
+func (k requestKind) fitsBatch() bool { return getVersion <= k && k <= repairRecord }
+func (k requestKind) isWrite() bool   { return k == putRecord || k == repairRecord }
 
 type header struct {
 	format uint8
@@ -67,7 +71,7 @@ func (h *header) code(c *codec.Codec) {
 	if c.Format(core.Format2, core.Format3); c.Decoding && len(c.Data) > 0 {
 		h.format = c.Version
 	}
-	codec.Bounded(c, &h.kind, listKeys)
+	codec.Bounded(c, &h.kind, keyBatch)
 	c.Require(h.isKnown())
 	codec.Int(c, &h.view.Epoch)
 	codec.Bounded(c, &h.view.Phase, placement.Stable)
@@ -121,6 +125,33 @@ func (q *keyRequest) code(c *codec.Codec) {
 		if c.Version != core.Format2 {
 			codec.Fixed(c, &q.sibling.id)
 		}
+	}
+}
+
+func (q *keyRequest) size() int { return len(q.key) + len(q.record.Value) }
+
+// A batchRequest has several reads, or several writes.
+type batchRequest []*keyRequest
+
+func (b *batchRequest) code(c *codec.Codec) {
+	for i := range codec.Len(c, (*[]*keyRequest)(b), maxBatch) {
+		if c.Decoding {
+			(*b)[i] = &keyRequest{}
+		}
+		q := (*b)[i]
+		codec.Int(c, &q.kind)
+		c.Require(q.kind.fitsBatch())
+		q.code(c)
+	}
+}
+
+// A batchReply has the encoded reply to each request. An empty one did not fit, and the caller
+// repeats its request alone.
+type batchReply [][]byte
+
+func (b *batchReply) code(c *codec.Codec) {
+	for i := range codec.Len(c, (*[][]byte)(b), maxBatch) {
+		codec.Bytes(c, &(*b)[i])
 	}
 }
 

@@ -90,6 +90,8 @@ func samples(f uint8) []sample {
 		ofKey(keyRequest{kind: putRecord, key: "k", record: expiring}),
 		newSample("Range", f, Range{"p", "after", 7}, Range{}, (*Range).code),
 		newSample("listReply", f, listReply{[]uint64{1, 2}, recovered, marks, listed, true}, listReply{}, (*listReply).code),
+		newSample("batchRequest", f, batchRequest{{kind: getVersion, key: "a"}, {kind: repairRecord, key: "k", record: record}}, nil, (*batchRequest).code),
+		newSample("batchReply", f, batchReply{{byte(replyTooOld)}, nil}, nil, (*batchReply).code),
 	)
 }
 
@@ -115,7 +117,7 @@ func TestTheFormatsAreFrozen(t *testing.T) {
 	require.Equal(t, slices.Collect(strings.Lines(string(golden)))[:10], lines[core.Format2][:10])
 	requireGolden(t, "testdata/release2/messages.golden", strings.Join(lines[core.Format2][10:], ""))
 	requireGolden(t, "testdata/release3/messages.golden", strings.Join(lines[core.Format3], ""))
-	requireGolden(t, "testdata/release3/kinds.golden", fmt.Sprintln("requests", prepareSibling, releaseSibling, listKeys, "replies", replyDamaged, replyFailed))
+	requireGolden(t, "testdata/release3/kinds.golden", fmt.Sprintln("requests", prepareSibling, releaseSibling, listKeys, keyBatch, "replies", replyDamaged, replyFailed))
 }
 
 func TestNewerFormatsAreNotCorrupt(t *testing.T) {

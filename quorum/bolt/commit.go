@@ -2,6 +2,7 @@ package bolt
 
 import (
 	"fmt"
+	"runtime"
 
 	"go.etcd.io/bbolt"
 
@@ -45,6 +46,7 @@ func (s *Storage) write(w write) error {
 func (s *Storage) commit(b *batch) {
 	s.commitMu.Lock()
 	defer s.commitMu.Unlock()
+	runtime.Gosched() // lets the other writers that are ready share this commit
 	s.mu.Lock()
 	s.next = nil
 	s.mu.Unlock()
