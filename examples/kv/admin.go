@@ -99,7 +99,7 @@ func (s *raftStore) adminPart() admin.Part { return admin.Raft("kv", s.node) }
 func (s *quorumStore) adminPart() admin.Part {
 	var backup io.WriterTo
 	if s.data != nil {
-		backup = s.data.file
+		backup = s.data.storage
 	}
 	return admin.Quorum("kv", s.store, backup)
 }

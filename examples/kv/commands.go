@@ -23,9 +23,8 @@ type store interface {
 	// Update applies some updates in order and returns their results.
 	Update(ctx context.Context, updates ...update) ([]result, error)
 	// Keys returns some keys, and where the next call continues. The first call begins at
-	// 0, and the last one returns 0 as next. A store without a list of its keys returns
-	// errNeedsRaft.
-	Keys(ctx context.Context, from uint64, count int) (keys []string, next uint64, err error)
+	// 0, and the last one returns 0 as next. Keys may leave out the keys without the prefix.
+	Keys(ctx context.Context, prefix string, from uint64, count int) (keys []string, next uint64, err error)
 	// IsAtomic reports whether Update applies all updates in one step.
 	IsAtomic() bool
 }

@@ -8,10 +8,10 @@ import (
 	"strings"
 )
 
-// The commands about all keys. They need -mode cp.
+// The commands about all keys. FLUSHDB needs -mode cp.
 
 func (c *commands) dbSize(r *request) error {
-	keys, _, err := r.store.Keys(r.ctx, 0, math.MaxInt)
+	keys, _, err := r.store.Keys(r.ctx, "", 0, math.MaxInt)
 	if err != nil {
 		return err
 	}
@@ -20,7 +20,7 @@ func (c *commands) dbSize(r *request) error {
 }
 
 func (c *commands) keys(r *request) error {
-	keys, _, err := r.store.Keys(r.ctx, 0, math.MaxInt)
+	keys, _, err := r.store.Keys(r.ctx, literalPrefix(r.args[0]), 0, math.MaxInt)
 	if err != nil {
 		return err
 	}
@@ -38,8 +38,8 @@ func (c *commands) keys(r *request) error {
 	return nil
 }
 
-// scan replies with some of the keys, and with the cursor for the next SCAN. The cursor is
-// valid on all nodes.
+// scan replies with some of the keys, and with the cursor for the next SCAN. With -mode cp,
+// the cursor is valid on all nodes.
 func (c *commands) scan(r *request) error {
 	cursor, err := strconv.ParseUint(string(r.args[0]), 10, 64)
 	if err != nil {
@@ -66,7 +66,7 @@ func (c *commands) scan(r *request) error {
 			return errSyntax
 		}
 	}
-	keys, next, err := r.store.Keys(r.ctx, cursor, int(min(count, maxReply/maxKey)))
+	keys, next, err := r.store.Keys(r.ctx, literalPrefix(pattern), cursor, int(min(count, maxReply/maxKey)))
 	if err != nil {
 		return err
 	}
@@ -101,6 +101,15 @@ func (c *commands) flush(r *request) error {
 	}
 	r.replyOK()
 	return nil
+}
+
+// literalPrefix returns what all keys that match a pattern begin with.
+func literalPrefix(pattern []byte) string {
+	prefix := string(pattern[:min(len(pattern), maxKey)])
+	if i := strings.IndexAny(prefix, `*?[\`); i >= 0 {
+		return prefix[:i]
+	}
+	return prefix
 }
 
 func matchingKeys(keys []string, pattern []byte) (matching []string, err error) {

@@ -58,7 +58,7 @@ func (m *memoryStore) Update(_ context.Context, updates ...update) ([]result, er
 	return results, nil
 }
 
-func (m *memoryStore) Keys(context.Context, uint64, int) ([]string, uint64, error) {
+func (m *memoryStore) Keys(context.Context, string, uint64, int) ([]string, uint64, error) {
 	return nil, 0, errNeedsRaft
 }
 

@@ -192,6 +192,6 @@ func (s *transactionStore) Get(ctx context.Context, keys ...[]byte) ([]*item, er
 	return items, nil
 }
 
-func (s *transactionStore) Keys(context.Context, uint64, int) ([]string, uint64, error) {
+func (s *transactionStore) Keys(context.Context, string, uint64, int) ([]string, uint64, error) {
 	return nil, 0, replyError("ERR this command is not possible in a transaction")
 }

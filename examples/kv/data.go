@@ -1,21 +1,33 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
 
+	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/quorum/bolt"
+	"github.com/parley-go/parley/quorum/pebble"
+)
+
+// Values of -engine.
+const (
+	engineBolt   = "bolt"
+	enginePebble = "pebble"
 )
 
 // The files of -mode ap in the folder of -data.
 const (
-	quorumFile = "quorum.db"
-	backupFile = "backup.db"
+	quorumFile    = "quorum.db" // of bolt
+	backupFile    = "backup.db"
+	quorumFolder  = "quorum.pebble"
+	backupArchive = "backup.tar"
 )
 
 // checkDataMode returns an error if a folder has only the data of the other mode. The node
@@ -28,7 +40,7 @@ func checkDataMode(dir, mode string, log *slog.Logger) error {
 	has := map[string]bool{}
 	for _, file := range files {
 		switch ext := filepath.Ext(file.Name()); {
-		case file.Name() == quorumFile:
+		case file.Name() == quorumFile || file.Name() == quorumFolder:
 			has[modeAP] = true
 		case ext == ".wal" || ext == ".snap":
 			has[modeCP] = true
@@ -45,21 +57,66 @@ func checkDataMode(dir, mode string, log *slog.Logger) error {
 
 // quorumData is the folder of a node with -mode ap.
 type quorumData struct {
-	dir      string
-	file     *bolt.Storage
-	backupMu sync.Mutex
+	dir, engine string
+	storage     diskStorage
+	backupName  string
+	backupMu    sync.Mutex
 }
 
-func openQuorumData(dir string, restored bool) (*quorumData, error) {
-	path := filepath.Join(dir, quorumFile)
-	if _, err := os.Stat(path); restored && err != nil {
-		return nil, fmt.Errorf("-restored needs the backup under the name %s: %w", quorumFile, err)
+type diskStorage interface {
+	quorum.Storage
+	io.WriterTo
+	io.Closer
+}
+
+func openQuorumData(c nodeConfig) (d *quorumData, err error) {
+	d = &quorumData{dir: c.dir}
+	if d.engine, err = chooseEngine(c.dir, c.engine, c.restored); err != nil {
+		return nil, err
 	}
-	file, err := bolt.Open(path, bolt.Config{})
+	if d.engine == enginePebble {
+		d.backupName = backupArchive
+		d.storage, err = pebble.Open(filepath.Join(c.dir, quorumFolder), pebble.Config{Logger: c.log})
+	} else {
+		d.backupName = backupFile
+		d.storage, err = bolt.Open(filepath.Join(c.dir, quorumFile), bolt.Config{})
+	}
 	if err != nil {
 		return nil, err
 	}
-	return &quorumData{dir: dir, file: file}, nil
+	return d, nil
+}
+
+// chooseEngine returns the engine whose data a folder has. With another one, the node would not
+// see that data. wanted is the value of -engine.
+func chooseEngine(dir, wanted string, restored bool) (string, error) {
+	var found []string
+	for engine, name := range map[string]string{engineBolt: quorumFile, enginePebble: quorumFolder} {
+		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
+			found = append(found, engine)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return "", err
+		}
+	}
+	switch {
+	case len(found) == 0 && restored:
+		return "", fmt.Errorf("-restored needs the backup under the name %s, or unpacked into %s, in %s", quorumFile, quorumFolder, dir)
+	case len(found) == 0:
+		return cmp.Or(wanted, engineBolt), nil
+	case len(found) > 1:
+		return "", fmt.Errorf("%s has both %s and %s: move the outdated one away", dir, quorumFile, quorumFolder)
+	case wanted != "" && wanted != found[0]:
+		return "", fmt.Errorf("%s has the data of -engine %s: to change the engine, start one node at a time with an empty -data", dir, found[0])
+	}
+	return found[0], nil
+}
+
+// engineName returns "memory" if d is nil.
+func (d *quorumData) engineName() string {
+	if d == nil {
+		return "memory"
+	}
+	return d.engine
 }
 
 // close does nothing if d is nil.
@@ -67,17 +124,17 @@ func (d *quorumData) close() error {
 	if d == nil {
 		return nil
 	}
-	return d.file.Close()
+	return d.storage.Close()
 }
 
-// backup copies the data to backupFile. It never replaces an earlier backup, which may have
+// backup copies the data to backupName. It never replaces an earlier backup, which may have
 // keys that the node has lost since.
 func (d *quorumData) backup() (path string, err error) {
 	if !d.backupMu.TryLock() {
 		return "", errors.New("another backup is running")
 	}
 	defer d.backupMu.Unlock()
-	path = filepath.Join(d.dir, backupFile)
+	path = filepath.Join(d.dir, d.backupName)
 	if _, err := os.Lstat(path); err == nil {
 		return "", fmt.Errorf("%s exists: move it away first", path)
 	}
@@ -85,7 +142,7 @@ func (d *quorumData) backup() (path string, err error) {
 	if err != nil {
 		return "", err
 	}
-	_, err = d.file.WriteTo(temp)
+	_, err = d.storage.WriteTo(temp)
 	if err := errors.Join(err, temp.Sync(), temp.Close()); err != nil {
 		return "", errors.Join(err, os.Remove(temp.Name()))
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -40,4 +41,26 @@ func TestDataOfTheOtherModeIsRefused(t *testing.T) {
 func TestRestoredNeedsTheFile(t *testing.T) {
 	_, err := serveOnce(t, t.TempDir(), "-restored")
 	require.ErrorContains(t, err, "needs the backup under the name quorum.db")
+}
+
+func TestAFolderKeepsItsEngine(t *testing.T) {
+	both := t.TempDir()
+	for engine, other := range map[string]string{engineBolt: enginePebble, enginePebble: engineBolt} {
+		dir := t.TempDir()
+		for _, flags := range [][]string{{"-engine", strings.ToUpper(engine)}, nil, {"-restored"}} {
+			_, err := serveOnce(t, dir, flags...)
+			require.NoError(t, err)
+		}
+		_, err := serveOnce(t, dir, "-engine", other)
+		require.ErrorContains(t, err, "has the data of -engine "+engine)
+		_, err = serveOnce(t, dir, "-mode", modeCP)
+		require.ErrorContains(t, err, "start with -mode ap")
+		require.NoError(t, os.CopyFS(both, os.DirFS(dir)))
+	}
+	_, err := serveOnce(t, both)
+	require.ErrorContains(t, err, "has both")
+	_, err = serveOnce(t, t.TempDir(), "-engine", "rocks")
+	require.ErrorContains(t, err, "must be bolt or pebble")
+	_, err = serveOnce(t, "", "-engine", enginePebble)
+	require.ErrorContains(t, err, "-engine needs -data")
 }

@@ -38,6 +38,7 @@ type serveConfig struct {
 	insecure      bool
 	mode          string
 	dir           string
+	engine        string
 	restored      bool
 	replicas      int
 	raft          raftConfig
@@ -83,6 +84,8 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 		"must be the same on all nodes")
 	flags.IntVar(&c.replicas, "replicas", 3, "-mode ap: `number` of nodes that store each key; must be the same on all nodes")
 	flags.StringVar(&c.dir, "data", "", "`folder` for the data of this node; without it, -mode ap keeps the data in memory")
+	flags.Var((*cli.Keyword)(&c.engine), "engine", "-mode ap: `name` of the engine for a new -data: bolt (default) keeps all keys in memory;\n"+
+		"pebble writes faster, and may have more keys than fit into memory")
 	flags.BoolVar(&c.restored, "restored", false, "-mode ap: the data is from a backup, so the node copies what it lacks before it counts")
 	flags.Var((*cli.Keyword)(&c.reads), "reads", "-mode cp: `method` index: a majority confirms the leader for every read; method lease is faster,\n"+
 		"but relies on clocks that run at the same speed; must be the same on all nodes")
@@ -123,7 +126,8 @@ func (c serveConfig) validate(flags *flag.FlagSet) error {
 		fail("-mode is %q, it must be ap or cp", c.mode)
 	}
 	modes := map[string]string{ // of the flags that exist in one mode only
-		"replicas": modeAP, "restored": modeAP, "reads": modeCP, "heartbeat": modeCP, "election": modeCP, "snapshot": modeCP,
+		"replicas": modeAP, "restored": modeAP, "engine": modeAP,
+		"reads": modeCP, "heartbeat": modeCP, "election": modeCP, "snapshot": modeCP,
 	}
 	flags.Visit(func(f *flag.Flag) { // visits the flags that the user has set
 		if mode, found := modes[f.Name]; found && mode != c.mode {
@@ -135,6 +139,12 @@ func (c serveConfig) validate(flags *flag.FlagSet) error {
 	}
 	if c.tokenFile != "" && c.admin == "" {
 		fail("-token-file needs -admin PORT")
+	}
+	if c.engine != "" && c.engine != engineBolt && c.engine != enginePebble {
+		fail("-engine is %q, it must be bolt or pebble", c.engine)
+	}
+	if c.engine != "" && c.dir == "" {
+		fail("-engine needs -data FOLDER")
 	}
 	if c.restored && c.dir == "" {
 		fail("-restored needs -data FOLDER")

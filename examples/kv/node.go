@@ -28,6 +28,7 @@ type nodeConfig struct {
 	gossip   gossip.Config // without Transport and Logger
 	replicas int           // -mode ap: how many nodes store each key
 	dir      string        // -mode ap: for the data; "" keeps it in memory
+	engine   string        // -mode ap: of dir; "" for the one that dir has, or the default
 	restored bool          // -mode ap: the data is from a backup
 	raft     *raftConfig   // -mode cp; nil in -mode ap
 	server   serverConfig

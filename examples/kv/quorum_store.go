@@ -23,6 +23,7 @@ type quorumStore struct {
 	firstNodes []string
 	data       *quorumData // nil without -data
 	gossip     *gossip.Cluster
+	cursors    *cursors
 	session    *quorum.Session // nil except after withSession
 }
 
@@ -35,16 +36,16 @@ func startQuorumStore(t transport.Transport, cluster *gossip.Cluster, c nodeConf
 	if err != nil {
 		return nil, err
 	}
-	s := &quorumStore{gossip: cluster, replicas: c.replicaCount(), firstNodes: c.nodes}
+	s := &quorumStore{gossip: cluster, replicas: c.replicaCount(), firstNodes: c.nodes, cursors: &cursors{byID: map[uint64]cursor{}}}
 	if s.replicas < c.replicas {
 		c.log.Warn("-nodes has fewer names than -replicas, so each key has fewer copies, also after NODES ADD", "copies", s.replicas)
 	}
 	var storage quorum.Storage = quorum.NewMemory()
 	if c.dir != "" {
-		if s.data, err = openQuorumData(c.dir, c.restored); err != nil {
+		if s.data, err = openQuorumData(c); err != nil {
 			return nil, err
 		}
-		storage = s.data.file
+		storage = s.data.storage
 	}
 	s.store, err = quorum.Start(quorum.Config{
 		Transport: t,
@@ -101,15 +102,19 @@ func (s *quorumStore) Get(ctx context.Context, keys ...[]byte) ([]*item, error) 
 	return items, nil
 }
 
-// Keys returns an error, because no node has a list of all keys.
-func (s *quorumStore) Keys(context.Context, uint64, int) ([]string, uint64, error) {
-	return nil, 0, errNeedsRaft
-}
-
 // IsAtomic reports false.
 func (s *quorumStore) IsAtomic() bool { return false }
 
 func (s *quorumStore) get(ctx context.Context, key []byte, read quorum.Read) (*item, error) {
+	it, err := s.getStored(ctx, key, read)
+	if it == nil || it.expired(s.Now()) {
+		return nil, err
+	}
+	return it, nil
+}
+
+// getStored also returns an expired item, if the store does not know its time of expiry.
+func (s *quorumStore) getStored(ctx context.Context, key []byte, read quorum.Read) (*item, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
@@ -124,9 +129,6 @@ func (s *quorumStore) get(ctx context.Context, key []byte, read quorum.Read) (*i
 	var it item
 	if err := cbor.Unmarshal(data, &it); err != nil {
 		return nil, fmt.Errorf("the value needs a newer kv: %w", err)
-	}
-	if it.expired(s.Now()) {
-		return nil, nil
 	}
 	return &it, nil
 }
@@ -151,24 +153,35 @@ func (s *quorumStore) update(ctx context.Context, u update) (done bool, err erro
 	case u.ReturnOld || u.KeepTTL:
 		return false, errNeedsRaft
 	case u.Operation == opSet && u.Condition == always:
-		data, err := cbor.Marshal(item{Value: u.Value, Expires: u.Expires})
-		if err != nil {
-			return false, err
-		}
-		_, err = s.store.Put(ctx, string(u.Key), data, quorum.Version{}, quorum.Write{Session: s.session})
-		return true, noQuorum(err)
+		return true, s.put(ctx, string(u.Key), item{Value: u.Value, Expires: u.Expires})
 	case u.Operation == opDelete:
 		// DEL replies with the number of keys that existed. If two clients delete a key at
 		// the same time, it can count for both.
-		old, err := s.get(ctx, u.Key, quorum.Read{Session: s.session})
+		old, err := s.getStored(ctx, u.Key, quorum.Read{Session: s.session})
 		if err != nil || old == nil {
 			return false, err
 		}
 		_, err = s.store.Delete(ctx, string(u.Key), quorum.Version{}, quorum.Write{Session: s.session})
-		return true, noQuorum(err)
+		return !old.expired(s.Now()), noQuorum(err)
 	default:
 		return false, errNeedsRaft
 	}
+}
+
+// put lets the store free the space of an item that expires, unless a member runs release 2.
+func (s *quorumStore) put(ctx context.Context, key string, it item) error {
+	data, err := cbor.Marshal(it)
+	if err != nil {
+		return err
+	}
+	write := quorum.Write{Session: s.session}
+	if it.Expires != 0 {
+		_, err = s.store.PutUntil(ctx, key, data, time.UnixMilli(it.Expires), quorum.Version{}, write)
+	}
+	if it.Expires == 0 || errors.Is(err, errors.ErrUnsupported) && !errors.Is(err, quorum.ErrUncertain) {
+		_, err = s.store.Put(ctx, key, data, quorum.Version{}, write)
+	}
+	return noQuorum(err)
 }
 
 // noQuorum returns the reply for an error of package quorum.
@@ -196,6 +209,7 @@ func (s *quorumStore) info() []section {
 		{"Cluster", []field{
 			{"node", status.Node},
 			{"mode", modeAP},
+			{"engine", s.data.engineName()},
 			{"state", state},
 			{"error", errorText(status.Err)},
 			{"waiting_for", oneLine(status.Waiting)},
@@ -210,6 +224,7 @@ func (s *quorumStore) info() []section {
 		{"Replication", []field{
 			{"keys", stats.Keys},
 			{"deleted_keys", stats.Tombstones},
+			{"expired_keys", stats.ExpiredRemoved},
 			{"damaged_keys", stats.Damaged},
 			{"healed", stats.Healed},
 			{"reads", stats.Reads},

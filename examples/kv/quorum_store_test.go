@@ -37,9 +37,6 @@ func TestQuorumRejectsCommandsThatNeedRaft(t *testing.T) {
 		{"SETNX", "k", "2"},
 		{"SETRANGE", "k", "0", "2"},
 		{"INCRBYFLOAT", "k", "2"},
-		{"SCAN", "0"},
-		{"KEYS", "*"},
-		{"DBSIZE"},
 		{"FLUSHDB"},
 	} {
 		require.Equal(t, "-ERR this command needs -mode cp\r\n", c.execute(t.Context(), "b", words...), "%q", words)

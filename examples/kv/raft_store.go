@@ -158,7 +158,7 @@ func (s *raftStore) propose(ctx context.Context, updates []update) ([]result, er
 }
 
 // Keys returns keys from the memory of this node: see stateMachine.keys.
-func (s *raftStore) Keys(ctx context.Context, from uint64, count int) ([]string, uint64, error) {
+func (s *raftStore) Keys(ctx context.Context, _ string, from uint64, count int) ([]string, uint64, error) {
 	if err := s.node.Barrier(ctx); err != nil {
 		return nil, 0, s.noQuorum("the read failed", err)
 	}

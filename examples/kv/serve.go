@@ -94,7 +94,7 @@ func (c serveConfig) nodeConfig(t *tcp.Transport, log *slog.Logger) nodeConfig {
 	server := defaultServerConfig()
 	server.maxClients, server.commandTimeout, server.drainTimeout = c.clients, c.timeout, c.drain
 	n := nodeConfig{nodes: c.nodes, replicas: c.replicas, server: server, network: func() []field { return networkInfo(t) }, log: log}
-	n.dir, n.restored, n.debug = c.dir, c.restored, c.debug
+	n.dir, n.engine, n.restored, n.debug = c.dir, c.engine, c.restored, c.debug
 	if c.mode == modeCP {
 		n.raft = &c.raft
 		n.raft.dir = c.dir

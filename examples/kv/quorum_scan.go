@@ -1,0 +1,99 @@
+package main
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"sync"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/parley-go/parley/quorum"
+)
+
+// Keys lists keys in ascending order. A cursor is valid only on this node, until it restarts.
+func (s *quorumStore) Keys(ctx context.Context, prefix string, from uint64, count int) (keys []string, next uint64, err error) {
+	after, ok := s.cursors.use(from)
+	if !ok {
+		return nil, 0, replyError("ERR invalid cursor: with -mode ap, continue a SCAN on the same server, or begin again with 0")
+	}
+	for r := (quorum.Range{Prefix: prefix, After: after}); ; {
+		r.Limit = min(count, quorum.MaxList)
+		var page []string
+		if page, r.After, err = s.store.List(ctx, r); err != nil {
+			return nil, 0, noQuorum(err)
+		}
+		if page, err = s.withoutExpired(ctx, page); err != nil {
+			return nil, 0, err
+		}
+		if keys = append(keys, page...); r.After == "" {
+			return keys, 0, nil
+		}
+		if count -= r.Limit; count == 0 {
+			return keys, s.cursors.add(r.After, from), nil
+		}
+	}
+}
+
+// withoutExpired reads the keys, because the store does not know the time of expiry of those that
+// were written while a member ran release 2.
+func (s *quorumStore) withoutExpired(ctx context.Context, keys []string) ([]string, error) {
+	var reads errgroup.Group
+	reads.SetLimit(64)
+	for i, key := range keys {
+		reads.Go(func() error {
+			it, err := s.get(ctx, []byte(key), quorum.Read{})
+			if it == nil {
+				keys[i] = ""
+			}
+			return err
+		})
+	}
+	err := reads.Wait()
+	return slices.DeleteFunc(keys, func(key string) bool { return key == "" }), err
+}
+
+// cursors has the keys that the cursors of SCAN stand for, because Redis clients take only
+// numbers. It is safe for concurrent use.
+type cursors struct {
+	mu      sync.Mutex
+	byID    map[uint64]cursor // guarded by mu
+	created uint64            // guarded by mu
+}
+
+type cursor struct {
+	after    string
+	previous uint64 // the cursor of the same scan before this one
+	number   uint64 // in the order of creation
+}
+
+// maxCursors limits the cursors. Above it, the node forgets the oldest one.
+const maxCursors = 4096
+
+// use returns the key of a cursor. The client has then no use for the previous cursor, but it may
+// send this one again after an error.
+func (c *cursors) use(id uint64) (after string, ok bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	found, ok := c.byID[id]
+	delete(c.byID, found.previous)
+	return found.after, ok || id == 0
+}
+
+func (c *cursors) add(after string, previous uint64) (id uint64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if len(c.byID) >= maxCursors {
+		oldest, lowest := uint64(0), c.created
+		for id, other := range c.byID {
+			if other.number <= lowest {
+				oldest, lowest = id, other.number
+			}
+		}
+		delete(c.byID, oldest)
+	}
+	c.created++
+	id = 1 + rand.Uint64N(1<<53-1) // differs from those of other nodes, and fits into a number of JavaScript
+	c.byID[id] = cursor{after, previous, c.created}
+	return id
+}
