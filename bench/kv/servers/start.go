@@ -1,4 +1,4 @@
-package kv
+package servers
 
 import (
 	"fmt"
@@ -19,34 +19,43 @@ import (
 	"go.uber.org/zap"
 )
 
-// startParley runs examples/kv with consensus and a log on disk. Like etcd by default, the
-// servers use no TLS.
-func startParley(b *testing.B) cluster {
-	dir := b.TempDir()
-	program := filepath.Join(dir, "kv")
+// BuildKV builds examples/kv for a benchmark in a folder of bench, and returns its path. The
+// program is beside the test binary, so that go build links it once, and go test removes it.
+func BuildKV(b *testing.B) string {
+	test, err := os.Executable()
+	require.NoError(b, err)
+	program := test + "-kv"
 	build := exec.Command("go", "build", "-o", program, "./kv")
 	build.Dir = "../../examples"
 	out, err := build.CombinedOutput()
 	require.NoError(b, err, string(out))
-	addresses := freeAddresses(b, 2*servers)
+	return program
+}
+
+// StartKV runs examples/kv with its data in the folders 0, 1 and 2 of dir. Like etcd by default,
+// the servers use no TLS.
+func StartKV(b *testing.B, program, dir string, flags ...string) Cluster {
+	addresses := freeAddresses(b, 2*Count)
 	var peers []string
-	for i := range servers {
+	for i := range Count {
 		peers = append(peers, fmt.Sprintf("%d=%s", i, addresses[i]))
 	}
-	c := cluster{connect: func(b *testing.B, server int) connection {
-		conn, err := redis.Dial("tcp", addresses[servers+server])
+	c := Cluster{Connect: func(b *testing.B, server int) Connection {
+		conn, err := redis.Dial("tcp", addresses[Count+server])
 		require.NoError(b, err)
 		b.Cleanup(func() { _ = conn.Close() })
 		return redisConnection{conn}
 	}}
-	for i := range servers {
-		c.processes = append(c.processes, start(b, exec.Command(program, "serve", "-with-stdin", "-insecure", "-mode", "cp",
-			"-name", fmt.Sprint(i), "-peers", strings.Join(peers, ","), "-listen", addresses[servers+i],
-			"-data", filepath.Join(dir, fmt.Sprint(i)))))
+	for i := range Count {
+		c.processes = append(c.processes, start(b, exec.Command(program, append([]string{
+			"serve", "-with-stdin", "-insecure",
+			"-name", fmt.Sprint(i), "-peers", strings.Join(peers, ","), "-listen", addresses[Count+i],
+			"-data", filepath.Join(dir, fmt.Sprint(i)),
+		}, flags...)...)))
 	}
-	for i := range servers {
-		untilListening(b, addresses[servers+i])
-		untilReady(b, c.connect(b, i))
+	for i := range Count {
+		untilListening(b, addresses[Count+i])
+		untilReady(b, c.Connect(b, i))
 	}
 	return c
 }
@@ -55,7 +64,8 @@ func startParley(b *testing.B) cluster {
 // the name, the folder, the addresses for clients and peers, and the whole cluster.
 const etcdVariable = "BENCH_ETCD_SERVER"
 
-func TestMain(m *testing.M) {
+// Main is the TestMain of a benchmark that starts etcd.
+func Main(m *testing.M) {
 	if arguments := os.Getenv(etcdVariable); arguments != "" {
 		if err := runEtcd(strings.Split(arguments, " ")); err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -66,29 +76,29 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func startEtcd(b *testing.B) cluster {
-	dir := b.TempDir()
-	addresses := freeAddresses(b, 2*servers)
+// StartEtcd runs etcd with its data in the folders 0, 1 and 2 of dir.
+func StartEtcd(b *testing.B, dir string) Cluster {
+	addresses := freeAddresses(b, 2*Count)
 	var peers []string
-	for i := range servers {
+	for i := range Count {
 		peers = append(peers, fmt.Sprintf("%d=http://%s", i, addresses[i]))
 	}
-	c := cluster{connect: func(b *testing.B, server int) connection {
-		client, err := clientv3.New(clientv3.Config{Endpoints: []string{addresses[servers+server]}, Logger: zap.NewNop()})
+	c := Cluster{Connect: func(b *testing.B, server int) Connection {
+		client, err := clientv3.New(clientv3.Config{Endpoints: []string{addresses[Count+server]}, Logger: zap.NewNop()})
 		require.NoError(b, err)
 		b.Cleanup(func() { _ = client.Close() })
-		return etcdConnection{client}
+		return EtcdConnection{client}
 	}}
-	for i := range servers {
+	for i := range Count {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), etcdVariable+"="+strings.Join([]string{
-			fmt.Sprint(i), filepath.Join(dir, fmt.Sprint(i)), "http://" + addresses[servers+i], "http://" + addresses[i], strings.Join(peers, ","),
+			fmt.Sprint(i), filepath.Join(dir, fmt.Sprint(i)), "http://" + addresses[Count+i], "http://" + addresses[i], strings.Join(peers, ","),
 		}, " "))
 		c.processes = append(c.processes, start(b, cmd))
 	}
-	for i := range servers {
-		untilListening(b, addresses[servers+i])
-		untilReady(b, c.connect(b, i))
+	for i := range Count {
+		untilListening(b, addresses[Count+i])
+		untilReady(b, c.Connect(b, i))
 	}
 	return c
 }
@@ -136,5 +146,5 @@ func untilListening(b *testing.B, address string) {
 			return false
 		}
 		return conn.Close() == nil
-	}, time.Minute, 20*time.Millisecond)
+	}, time.Minute, 5*time.Millisecond)
 }
