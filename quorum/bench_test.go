@@ -70,3 +70,23 @@ func BenchmarkStore(b *testing.B) {
 		})
 	}
 }
+
+// BenchmarkList lists the keys of three nodes, each of which owns all of them.
+func BenchmarkList(b *testing.B) {
+	const keys = 100_000
+	c := newCluster(b, quorum.Config{}, abc...)
+	for _, name := range abc {
+		c.storages[name] = quorum.NewMemory()
+		for i := range keys {
+			_ = c.storages[name].Put(key(i), quorum.Record{Version: quorum.Version{Time: 1}})
+		}
+	}
+	c.startAll(abc...)
+	b.ReportAllocs()
+	for b.Loop() {
+		if all, err := listAll(c.stores["a"], quorum.Range{}); len(all) != keys {
+			b.Fatal(len(all), err)
+		}
+	}
+	b.ReportMetric(float64(b.N)*keys/b.Elapsed().Seconds(), "keys/s")
+}

@@ -22,11 +22,14 @@ func (c *cluster) running() servers.Cluster {
 	if c.servers != nil {
 		return *c.servers
 	}
-	dir := os.Getenv("BENCH_QUORUM_DIR")
-	if dir == "" || c.keys == 0 {
-		dir = c.b.TempDir()
+	if c.dir == "" {
+		parent := os.Getenv("BENCH_QUORUM_DIR")
+		if parent == "" || c.keys == 0 {
+			parent = c.b.TempDir()
+		}
+		c.dir = filepath.Join(parent, fmt.Sprint(c.impl, "-", c.keys))
 	}
-	dir = filepath.Join(dir, fmt.Sprint(c.impl, "-", c.keys))
+	dir := c.dir
 	start := func() servers.Cluster { return servers.StartEtcd(c.b, dir) }
 	engine := map[string]string{"parley": "pebble", "parley-bolt": "bolt"}[c.impl]
 	if engine != "" {

@@ -18,6 +18,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 	"strconv"
 	"strings"
 	"testing"
@@ -112,11 +113,33 @@ func BenchmarkScan(b *testing.B) {
 	})
 }
 
+// BenchmarkReplaceDisk measures how long a server with an empty folder takes to copy all keys.
+func BenchmarkReplaceDisk(b *testing.B) {
+	forEachCluster(b, func(c *cluster) {
+		if c.keys == 0 || c.impl == "etcd" {
+			return
+		}
+		b.Run(fmt.Sprintf("keys=%d/impl=%s", c.keys, c.impl), func(b *testing.B) {
+			c.running()
+			c.stop()
+			require.NoError(b, os.RemoveAll(filepath.Join(c.dir, "2")))
+			conn, began := c.running().Connect(b, 2).(redis.Conn), time.Now()
+			require.Eventually(b, func() bool {
+				info, err := redis.String(conn.Do("INFO", "cluster"))
+				return err == nil && strings.Contains(info, "state:ready")
+			}, time.Hour, 100*time.Millisecond)
+			b.ReportMetric(0, "ns/op")
+			b.ReportMetric(time.Since(began).Seconds(), "s")
+		})
+	})
+}
+
 // A cluster starts when a benchmark needs it, so that -bench can leave it out.
 type cluster struct {
 	b         *testing.B
 	impl      string
 	keys      int
+	dir       string           // has the folders of the servers; set at the first start
 	servers   *servers.Cluster // nil unless it runs
 	startTime time.Duration
 }
