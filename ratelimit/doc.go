@@ -32,7 +32,7 @@
 //   - [Leaky] is a queue that spaces events evenly.
 //
 // [Unlimited] switches a limit off. Flags, JSON and YAML can give a limit as text, such as
-// "100/s" (see [Limit.Set]).
+// "100/s" (see [Limit.Set] and [LimitText]).
 //
 // These limits apply to one process. To share a limit between servers, use package
 // ratelimit/shared or ratelimit/redis. To limit how many calls run at the same time, use

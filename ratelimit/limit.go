@@ -9,7 +9,7 @@ import (
 
 // A Limit is a number of events in a period. It does not say how the events are
 // spread over the period: the burst does. Make a Limit with Per, as a literal, or from
-// a text such as "100/s" in a flag, JSON or YAML (see [Limit.Set]).
+// a text such as "100/s": in a flag with [Limit.Set], in JSON or YAML with [LimitText].
 type Limit struct {
 	// Events is how many events may happen in a Period: at least 1, and at most 1,000
 	// for each nanosecond of Period. See also Unlimited.

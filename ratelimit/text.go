@@ -34,9 +34,6 @@ func (l *Limit) Set(text string) error {
 	return nil
 }
 
-// UnmarshalText is Set, for YAML and environment variables.
-func (l *Limit) UnmarshalText(text []byte) error { return l.Set(string(text)) }
-
 func parseLimit(text string) (Limit, error) {
 	text = strings.ToLower(configtext.Trim(text))
 	if text == "unlimited" {
@@ -61,14 +58,39 @@ func parseLimit(text string) (Limit, error) {
 	return Per(n, d), err
 }
 
-// UnmarshalJSON reads a string as Set does, or an object such as {"Events":100,"Period":"1s"}.
+// A LimitText is a Limit in a configuration file. JSON, YAML and readers of environment variables
+// fill it from the texts that [Limit.Set] accepts.
+//
+// Limit has no such methods itself, because a struct that embeds a Limit would inherit them, and
+// its other fields would no longer be read.
+type LimitText Limit
+
+// Limit returns the limit that was read.
+func (l LimitText) Limit() Limit { return Limit(l) }
+
+// MarshalText returns the result of [Limit.String], and nothing for the zero value.
+func (l LimitText) MarshalText() ([]byte, error) {
+	if l == (LimitText{}) {
+		return nil, nil
+	}
+	return []byte(l.Limit().String()), nil
+}
+
+// UnmarshalText reads a text as [Limit.Set] does. An empty text is the zero value, which New refuses.
+func (l *LimitText) UnmarshalText(text []byte) error {
+	if len(text) == 0 {
+		*l = LimitText{}
+		return nil
+	}
+	return (*Limit)(l).Set(string(text))
+}
+
+// UnmarshalJSON reads a string as UnmarshalText does, or an object such as
+// {"Events":100,"Period":"1s"}.
 //
 // A Period that is a number means nanoseconds, as encoding/json writes it. Below 1 ms, it must be
 // a multiple of 1,000, so that 60 or 3600 are not taken for nanoseconds.
-//
-// A struct that embeds a Limit inherits this method, which refuses the struct's other fields. Give
-// the Limit a field name there.
-func (l *Limit) UnmarshalJSON(data []byte) error {
+func (l *LimitText) UnmarshalJSON(data []byte) error {
 	if !bytes.HasPrefix(bytes.TrimSpace(data), []byte("{")) {
 		return configtext.FromJSON(data, l.UnmarshalText)
 	}
@@ -76,15 +98,12 @@ func (l *Limit) UnmarshalJSON(data []byte) error {
 		Events int
 		Period jsonPeriod
 	}{l.Events, jsonPeriod(l.Period)}
-	if err := json.Unmarshal(data, &object); err != nil {
-		return fmt.Errorf("%w: Limit: %w", ErrInvalid, err)
-	}
 	strict := json.NewDecoder(bytes.NewReader(data))
 	strict.DisallowUnknownFields()
 	if err := strict.Decode(&object); err != nil {
-		return fmt.Errorf("%w: Limit: %w: it has Events and Period, and needs a field name in a struct with other fields", ErrInvalid, err)
+		return fmt.Errorf("%w: Limit: %w", ErrInvalid, err)
 	}
-	*l = Per(object.Events, time.Duration(object.Period))
+	*l = LimitText{object.Events, time.Duration(object.Period)}
 	return nil
 }
 

@@ -23,6 +23,26 @@ func ExampleLimit_Set() {
 	// Output: 5 per 1m0s
 }
 
+func ExampleLimitText() {
+	var config struct{ Logins ratelimit.LimitText }
+	if err := json.Unmarshal([]byte(`{"Logins": "5/min"}`), &config); err != nil {
+		panic(err)
+	}
+	fmt.Println(config.Logins.Limit())
+	// Output: 5 per 1m0s
+}
+
+// Programs of earlier releases may have such a struct in their files.
+func TestStructThatEmbedsALimitIsReadWhole(t *testing.T) {
+	type plan struct {
+		ratelimit.Limit
+		Burst int
+	}
+	var got plan
+	require.NoError(t, json.Unmarshal([]byte(`{"Events":100,"Period":1000000000,"Burst":5}`), &got))
+	require.Equal(t, plan{ratelimit.Per(100, time.Second), 5}, got)
+}
+
 func TestLimitIsReadFromText(t *testing.T) {
 	for text, want := range map[string]ratelimit.Limit{
 		"100/s": ratelimit.Per(100, time.Second), "\uFEFF 100 / Second\r\n": ratelimit.Per(100, time.Second),
@@ -36,16 +56,16 @@ func TestLimitIsReadFromText(t *testing.T) {
 		quoted, err := json.Marshal(map[string]string{"limit": text})
 		require.NoError(t, err)
 		for _, unmarshal := range []func([]byte, any) error{json.Unmarshal, yaml.Unmarshal} {
-			var config ratelimit.KeyedConfig
+			var config struct{ Limit ratelimit.LimitText }
 			require.NoError(t, unmarshal(quoted, &config))
-			require.Equal(t, want, config.Limit, text)
+			require.Equal(t, want, config.Limit.Limit(), text)
 		}
 	}
 }
 
 func TestInvalidLimitNamesTheCause(t *testing.T) {
 	for input, want := range map[string]string{
-		`""`: `such as "100/s"`, `100`: `such as "100/s"`, `[]`: `such as "100/s"`,
+		`" "`: `such as "100/s"`, `100`: `such as "100/s"`, `[]`: `such as "100/s"`,
 		`"100/60"`: "with a unit", `"100/"`: "with a unit", `"1/month"`: "with a unit",
 		`"0.5/s"`: "whole number", `"1,000/s"`: "whole number", `"99999999999999999999/s"`: "whole number",
 		`"0/s"`: "from 1 to", `"-1/0"`: "from 1 to", `"1/0"`: "Period is 0s", `"1/400d"`: "8760h",
@@ -55,11 +75,11 @@ func TestInvalidLimitNamesTheCause(t *testing.T) {
 		`{"Events":100,"Period":"60"}`: "with a unit",
 		`{"Events":100,"Burst":5}`:     `unknown field "Burst"`,
 	} {
-		limit := ratelimit.Per(1, time.Hour)
+		limit := ratelimit.LimitText(ratelimit.Per(1, time.Hour))
 		err := json.Unmarshal([]byte(input), &limit)
 		require.ErrorIs(t, err, ratelimit.ErrInvalid, input)
 		require.ErrorContains(t, err, want, input)
-		require.Equal(t, ratelimit.Per(1, time.Hour), limit)
+		require.Equal(t, ratelimit.Per(1, time.Hour), limit.Limit())
 	}
 }
 
@@ -71,30 +91,34 @@ func TestLimitIsReadFromAnObject(t *testing.T) {
 		`{"Events":0,"Period":0}`:            {},
 		`{"events":100,"period":"1m"}`:       ratelimit.Per(100, time.Minute),
 		`{"Events":2,"Period":null}`:         ratelimit.Per(2, time.Hour),
+		`""`:                                 {},
 		`null`:                               ratelimit.Per(1, time.Hour),
 	} {
-		limit := ratelimit.Per(1, time.Hour)
+		limit := ratelimit.LimitText(ratelimit.Per(1, time.Hour))
 		require.NoError(t, json.Unmarshal([]byte(input), &limit))
-		require.Equal(t, want, limit, input)
+		require.Equal(t, want, limit.Limit(), input)
 	}
-	var limit ratelimit.Limit
+	var limit ratelimit.LimitText
 	require.NoError(t, yaml.Unmarshal([]byte("events: 5\nperiod: 1s"), &limit))
-	written, err := json.Marshal(limit)
-	require.NoError(t, err)
-	require.JSONEq(t, `{"Events":5,"Period":1000000000}`, string(written), "earlier releases must be able to read it")
+	require.Equal(t, ratelimit.Per(5, time.Second), limit.Limit())
 }
 
 func TestLimitReadsItsStringAndItsJSON(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 1000 {
 		want := ratelimit.Per(1+random.IntN(1e9), time.Millisecond+time.Duration(random.Int64N(1<<54)>>random.IntN(54)))
-		var fromText, fromJSON ratelimit.Limit
+		var fromText ratelimit.Limit
 		require.NoError(t, fromText.Set(want.String()))
 		require.Equal(t, want, fromText)
-		written, err := json.Marshal(want)
+		object, err := json.Marshal(want)
 		require.NoError(t, err)
-		require.NoError(t, json.Unmarshal(written, &fromJSON))
-		require.Equal(t, want, fromJSON)
+		text, err := json.Marshal(ratelimit.LimitText(want))
+		require.NoError(t, err)
+		for _, written := range [][]byte{object, text} {
+			var fromJSON ratelimit.LimitText
+			require.NoError(t, json.Unmarshal(written, &fromJSON))
+			require.Equal(t, want, fromJSON.Limit())
+		}
 	}
 }
 
@@ -103,7 +127,7 @@ func FuzzLimitText(f *testing.F) {
 	f.Add(`{"Events":1,"Period":"1s"}`)
 	f.Fuzz(func(t *testing.T, text string) {
 		var limit, again ratelimit.Limit
-		if err := again.UnmarshalJSON([]byte(text)); err != nil {
+		if err := new(ratelimit.LimitText).UnmarshalJSON([]byte(text)); err != nil {
 			require.ErrorIs(t, err, ratelimit.ErrInvalid)
 		}
 		if err := limit.Set(text); err != nil {
