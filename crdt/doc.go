@@ -118,6 +118,9 @@
 // before you set it. If a type encodes itself, the encoding of a value may change if UnmarshalBinary
 // accepts both. That of an element or key must stay the same.
 //
+// The encoding does not name the type of elements, keys and values. Read a state with the types
+// that have written it: an ORSet[int] may decode an ORSet[string] without an error, as numbers.
+//
 // Elements and keys are compared with ==. So adding NaN panics. To be saved, they must not contain
 // pointers, and a time.Time must be in UTC and without a monotonic reading (t.UTC().Round(0)).
 //

@@ -18,7 +18,7 @@ import (
 // Removing a key removes the changes that this replica has seen. Concurrent changes survive. For
 // example, if one replica removes a counter at 10 while another one adds 1, the counter is
 // at 1. If the adding replica has made more than 16 changes to the map in the meantime, a
-// part of what was removed from a counter can come back.
+// part or all of what was removed from a counter can come back.
 //
 // Later deltas do not make up for a lost one. Merge a full state or the result of Since
 // instead. See the package documentation.

@@ -39,7 +39,8 @@ type Config struct {
 	// nodes. Start fails if another service of the Transport has this name.
 	Service string
 	// Cluster names the cluster, in at most 100 bytes. Nodes and storages of another cluster are
-	// refused. Set it if addresses can pass from one cluster to another.
+	// refused. Set it if addresses can pass from one cluster to another. Set it from the first start,
+	// because a Storage keeps the name that it was made with, even the empty one.
 	Cluster string
 	// Peers has the names of at most 256 nodes, and may include this one. Peers must list each
 	// other. Leave it empty if SetPeers provides the names.

@@ -25,6 +25,8 @@
 //
 // # What to know
 //
+//   - All nodes must use the same type, with the same type arguments, or they may misread values.
+//     To change it, start a Store with another Config.Service and its own Storage.
 //   - There is no order between names, and there are no transactions.
 //   - Delete wins against the updates of nodes that have not heard of it. So call Ready before the
 //     first update.

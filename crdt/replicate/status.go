@@ -14,7 +14,8 @@ type Status struct {
 	Ready   bool         // see [Store.Ready]
 	Peers   []PeerStatus // sorted by name
 	// Undecodable has the names of values with data that this program cannot decode, such as another
-	// type or a newer format, and the reasons. Upgrade the node, or delete the value.
+	// kind of CRDT or a newer format, and the reasons. Upgrade the node, or delete the value. Another
+	// type of elements, keys or values is not always noticed.
 	//
 	// If the data came from a peer, Update and View use the value without it. If it is in the
 	// Storage, they return the error, and the data is kept.
