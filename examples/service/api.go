@@ -1,0 +1,119 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"time"
+	"unicode/utf8"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/lease"
+	"github.com/parley-go/parley/server"
+)
+
+const (
+	requestTimeout = 5 * time.Second // below the 10 s that a stopping server waits for requests
+	deliveryPeriod = time.Minute
+)
+
+// An api reads and changes the stock. It works on every node. Any client that can connect may use it.
+type api struct {
+	server *server.Server
+	stock  *stock
+}
+
+func (a *api) routes() *http.ServeMux {
+	mux := http.NewServeMux()
+	mux.HandleFunc("GET /stock/{item}", a.getCount)
+	mux.HandleFunc("POST /stock/{item}", a.changeCount)
+	return mux
+}
+
+func (a *api) getCount(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	if err := a.server.Node.Barrier(ctx); err != nil { // waits until this node has all earlier changes
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	writeResult(w, result{Count: a.stock.count(r.PathValue("item"))})
+}
+
+func (a *api) changeCount(w http.ResponseWriter, r *http.Request) {
+	c, err := readCommand(w, r)
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
+	defer cancel()
+	switch res, err := a.propose(ctx, c); {
+	case errors.Is(err, raft.ErrDropped): // nothing has changed, so the client may try again
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	case err != nil: // the change may still happen
+		http.Error(w, err.Error(), http.StatusInternalServerError)
+	default:
+		writeResult(w, res)
+	}
+}
+
+type changeRequest struct {
+	Change int64 `json:"change"`
+}
+
+func readCommand(w http.ResponseWriter, r *http.Request) (command, error) {
+	request, err := decodeJSON[changeRequest](http.MaxBytesReader(w, r.Body, 1<<10))
+	if err != nil {
+		return command{}, fmt.Errorf(`the body must be JSON such as {"change": -2}: %w`, err)
+	}
+	c := command{Item: r.PathValue("item"), Change: request.Change}
+	if !utf8.ValidString(c.Item) { // JSON would change it
+		return command{}, errors.New("the name of the item is not UTF-8")
+	}
+	return c, c.validate()
+}
+
+func writeResult(w http.ResponseWriter, res result) {
+	w.Header().Set("Content-Type", "application/json")
+	if res.Refused != "" {
+		w.WriteHeader(http.StatusConflict)
+	}
+	_ = json.NewEncoder(w).Encode(res) // fails if the client is gone
+}
+
+// propose applies a command on all nodes. It does so once, even if the leader fails in the meantime.
+func (a *api) propose(ctx context.Context, c command) (result, error) {
+	data, err := json.Marshal(c)
+	if err != nil {
+		return result{}, err
+	}
+	answer, err := a.server.Propose(ctx, data)
+	if err != nil {
+		return result{}, err
+	}
+	return decodeJSON[result](bytes.NewReader(answer))
+}
+
+// deliverRegularly is the periodic job. All nodes call it, and one of them runs deliver in each
+// time slot.
+func (a *api) deliverRegularly(ctx context.Context) error {
+	return a.server.Leases.Every(ctx, "delivery", deliveryPeriod, a.deliver)
+}
+
+func (a *api) deliver(ctx context.Context, slot time.Time, _ lease.Token) error {
+	res, err := a.propose(ctx, command{Item: "apples", Change: 10, Slot: slot.Unix()})
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return err // the lease has ended, and another node repeats the slot
+	case err != nil:
+		slog.Warn("no delivery", "slot", slot, "error", err) // returning the error would stop this node
+	default:
+		slog.Info("delivery", "slot", slot, "apples", res.Count, "refused", res.Refused)
+	}
+	return nil
+}

@@ -1,0 +1,75 @@
+// Command service is the program to copy for a service of your own. It keeps the stock of a shop
+// on several nodes, with mutual TLS, discovery, a periodic job, probes, metrics, a status page,
+// and a stop at SIGTERM that fails no request.
+//
+//	go -C examples run ./service demo   # three processes go through a rolling restart
+//
+// This file starts the parts. The business logic is in stock.go and api.go: replace it by yours.
+// README.md shows how to run the nodes yourself, and docs/deployment.md how to deploy them.
+package main
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/parley-go/parley/admin"
+	metrics "github.com/parley-go/parley/metrics/prometheus"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/server"
+)
+
+func main() {
+	runDemoIfAsked() // delete this line in your copy
+	if err := serve(context.Background()); err != nil {
+		log.Fatal(err)
+	}
+}
+
+// serve runs one node until Ctrl-C or SIGTERM.
+func serve(ctx context.Context) error {
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	state := &stock{}
+	config := server.Config{Cluster: "stock", Raft: raft.Config{StateMachine: state, CheckCommand: checkCommand}}
+	config.RegisterFlags(flag.CommandLine)
+	httpAddress := flag.String("http", ":8080", "`address` of the API, the probes and the metrics")
+	adminAddress := flag.String("admin", "127.0.0.1:7070", "`address` of the status page; changes need $PARLEY_TOKEN")
+	flag.Parse()
+	if flag.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q: see -h, and put quotes around a list with spaces", flag.Arg(0))
+	}
+
+	s, err := server.Start(config)
+	if err != nil {
+		return err
+	}
+	defer s.Close()
+
+	access := admin.Config{Node: s.Transport.Local(), Authorize: admin.Token(os.Getenv("PARLEY_TOKEN"))}
+	page, err := admin.New(access, admin.Raft("state", s.Node), admin.Leases("lease", s.Leases), admin.Gossip("members", s.Cluster))
+	if err != nil {
+		return err
+	}
+	collector := metrics.New()
+	if err := collector.Add("stock", s.Host, s.Leases, s.Cluster, s.Transport); err != nil {
+		return err
+	}
+	prometheus.MustRegister(collector)
+
+	shop := &api{server: s, stock: state}
+	mux := shop.routes()
+	mux.Handle("GET /metrics", promhttp.Handler())
+	s.Serve(*httpAddress, mux) // also answers /healthz and /readyz
+	s.Serve(*adminAddress, page)
+	s.Go(shop.deliverRegularly)
+	return s.Run(ctx)
+}

@@ -1,0 +1,67 @@
+package main
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft"
+)
+
+func apply(t *testing.T, s *stock, data string) string {
+	t.Helper()
+	require.NoError(t, checkCommand([]byte(data)))
+	commands := []raft.Command{{Data: []byte(data)}}
+	require.NoError(t, s.Apply(commands))
+	return string(commands[0].Result)
+}
+
+func TestCountStaysWithinItsLimits(t *testing.T) {
+	s := &stock{}
+	require.JSONEq(t, `{"count":3}`, apply(t, s, `{"item":"tea","change":3}`))
+	require.Contains(t, apply(t, s, `{"item":"tea","change":-4}`), "refused")
+	require.Contains(t, apply(t, s, `{"item":"tea","change":1000000000}`), "refused")
+	require.JSONEq(t, `{"count":0}`, apply(t, s, `{"item":"tea","change":-3}`))
+	for i := range maxItems {
+		require.Empty(t, s.data.apply(command{Item: fmt.Sprint(i), Change: 1}).Refused)
+	}
+	require.Contains(t, apply(t, s, `{"item":"tea","change":1}`), "limit of 10000 items")
+}
+
+// Logs and snapshots on disk have these forms, so later versions must read them.
+func TestRepeatedDeliveryIsIgnoredAlsoAfterARestore(t *testing.T) {
+	const delivery, snapshot = `{"item":"apples","change":10,"slot":60}`, `{"counts":{"apples":10},"last_delivery":60}`
+	s := &stock{}
+	apply(t, s, delivery)
+	write, err := s.Snapshot()
+	require.NoError(t, err)
+	apply(t, s, `{"item":"tea","change":1}`)
+	var saved strings.Builder
+	require.NoError(t, write(&saved))
+	require.JSONEq(t, snapshot, saved.String())
+
+	require.NoError(t, s.Restore(strings.NewReader(snapshot)))
+	require.Zero(t, s.count("tea"))
+	require.Contains(t, apply(t, s, delivery), "arrived already")
+	require.JSONEq(t, `{"count":20}`, apply(t, s, `{"item":"apples","change":10,"slot":120}`))
+}
+
+func TestBadRequestsAreRefusedWithTheCause(t *testing.T) {
+	for _, c := range []struct{ item, body, want string }{
+		{"tea", "change=5", "must be JSON"},
+		{"tea", `{"add":5}`, `unknown field "add"`},
+		{"tea", `{"change":1,"slot":9}`, `unknown field "slot"`},
+		{"tea", `{}`, "change is 0"},
+		{"tea", `{"change":9223372036854775807}`, "to 1000000000"},
+		{"t%E9", `{"change":1}`, "not UTF-8"},
+		{strings.Repeat("x", 101), `{"change":1}`, "1 to 100"},
+	} {
+		w := httptest.NewRecorder()
+		new(api).routes().ServeHTTP(w, httptest.NewRequest("POST", "/stock/"+c.item, strings.NewReader(c.body)))
+		require.Equal(t, 400, w.Code, c.body)
+		require.Contains(t, w.Body.String(), c.want)
+	}
+}
