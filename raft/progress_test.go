@@ -108,6 +108,10 @@ func (r *progressRun) lostDisk(name string) {
 
 func (r *progressRun) rollingRestart(name string) {
 	began := r.Elapsed()
+	r.eventually(r.catchUp, "the node may stop", func() bool {
+		health, err := r.nodes[name].node.Health(r.ctx)
+		return err == nil && health.CanStop(name) == nil
+	})
 	r.shutDown(name)
 	r.start(name)
 	r.requireReady(name)
@@ -154,7 +158,12 @@ func (r *progressRun) replace(old string) {
 		r.crash(old)
 	}
 	r.start(name)
-	require.NoError(r.t, r.nodes[other].node.Reconfigure(r.within(r.catchUp), m))
+	if node, ctx := r.nodes[other].node, r.within(r.catchUp); m.IsVoter(name) && r.random.IntN(2) == 0 {
+		require.NoError(r.t, node.AddVoter(ctx, name))
+		require.NoError(r.t, node.Remove(ctx, old))
+	} else {
+		require.NoError(r.t, node.Reconfigure(ctx, m))
+	}
 	if !crashes {
 		r.shutDown(old)
 	}
