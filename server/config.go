@@ -80,7 +80,7 @@ func (c *Config) RegisterFlags(f *flag.FlagSet) {
 	f.StringVar(&c.Dir, "dir", c.Dir, "`directory` for the data of this node")
 	f.StringVar(&c.Certificates, "certificates", c.Certificates, "`directory` from \"parley certs\", or a Kubernetes secret")
 	f.BoolVar(&c.Plaintext, "plaintext", c.Plaintext, "use no TLS between the nodes")
-	f.DurationVar(&c.DrainDelay, "drain-delay", c.DrainDelay, "`time` between the failure of /readyz and the stop, such as 5s")
+	f.Var((*durationFlag)(&c.DrainDelay), "drain-delay", "`time` between the failure of /readyz and the stop, such as 5s")
 }
 
 type listFlag []string
@@ -89,6 +89,20 @@ func (l *listFlag) String() string { return strings.Join(*l, ",") }
 
 func (l *listFlag) Set(text string) error {
 	*l = strings.Fields(strings.ReplaceAll(text, ",", " "))
+	return nil
+}
+
+// A durationFlag is like flag.Duration, whose error is only "parse error".
+type durationFlag time.Duration
+
+func (d *durationFlag) String() string { return time.Duration(*d).String() }
+
+func (d *durationFlag) Set(text string) error {
+	value, err := time.ParseDuration(strings.TrimSpace(text))
+	if err != nil {
+		return errors.New("must be a number with a unit, such as 5s or 500ms")
+	}
+	*d = durationFlag(value)
 	return nil
 }
 

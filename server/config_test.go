@@ -1,6 +1,7 @@
 package server
 
 import (
+	"flag"
 	"net"
 	"testing"
 
@@ -21,4 +22,10 @@ func TestTheAdvertisedAddressHasAHost(t *testing.T) {
 		ips = append(ips, net.ParseIP(text))
 	}
 	require.Equal(t, ips[3:], routable(ips))
+}
+
+func TestADelayNeedsAUnit(t *testing.T) {
+	flags := flag.NewFlagSet("test", flag.ContinueOnError)
+	new(Config).RegisterFlags(flags)
+	require.ErrorContains(t, flags.Set("drain-delay", "5"), "such as 5s")
 }
