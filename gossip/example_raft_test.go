@@ -34,7 +34,6 @@ func Example_raft() {
 		node, err = raft.Start(raft.Config{
 			Transport: t, Storage: raft.NewMemoryStorage(), StateMachine: stateMachine{},
 			Voters: []string{"a", "b", "c"}, JoinIfNotVoter: true,
-			Heartbeat: 50 * time.Millisecond, Election: 500 * time.Millisecond,
 		})
 		if err != nil {
 			log.Fatal(err)

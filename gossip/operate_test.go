@@ -72,7 +72,7 @@ func (s *subnet) start(name string) *gossip.Cluster {
 func (s *subnet) publish(nodes, records string) (lookups int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, name := range strings.Fields(nodes) {
+	for name := range strings.FieldsSeq(nodes) {
 		s.records[name] = strings.Fields(records)
 	}
 	lookups, s.lookups = s.lookups, 0
@@ -165,11 +165,11 @@ func TestViewsFollowTheMembersWithAValue(t *testing.T) {
 		go func() {
 			var views []string
 			for view := range clusters["a"].Views(t.Context(), "http") {
-				text := ""
+				var text strings.Builder
 				for _, m := range view {
-					text += m.Name + m.Value("http")
+					text.WriteString(m.Name + m.Value("http"))
 				}
-				views = append(views, text)
+				views = append(views, text.String())
 			}
 			got <- views
 		}()

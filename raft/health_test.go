@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -269,12 +270,12 @@ func TestEntriesAreDescribed(t *testing.T) {
 		d.crash("a")
 		state, err := d.storages["a"].Load()
 		require.NoError(t, err)
-		var all string
+		var all strings.Builder
 		for _, e := range append(state.Entries, raft.Entry{Kind: raft.EntryMembership}) {
 			text, command := raft.DescribeEntry(e)
-			all += text + ":" + string(command) + "\n"
+			all.WriteString(text + ":" + string(command) + "\n")
 		}
-		require.Regexp(t, `(?s)^new group:.*new session:.*command 1 of session \d+:once.*voters \["a" "b"\], changing from .*unknown entry of kind 2`, all)
-		require.Contains(t, all, "command:x\n")
+		require.Regexp(t, `(?s)^new group:.*new session:.*command 1 of session \d+:once.*voters \["a" "b"\], changing from .*unknown entry of kind 2`, all.String())
+		require.Contains(t, all.String(), "command:x\n")
 	})
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -173,10 +174,10 @@ func TestTheProbeFailsWhileTheServerDrains(t *testing.T) {
 	addr := s.Serve("127.0.0.1:0", nil)
 	go s.Close()
 	status, body := http.StatusOK, ""
-	for status == http.StatusOK {
+	for status != 0 && !strings.Contains(body, "stopping") {
 		status, body = get(addr, "/readyz")
 	}
-	require.Contains(t, body, "the server is stopping")
+	require.Equal(t, http.StatusServiceUnavailable, status, body)
 }
 
 type brokenMachine struct{ counter }
