@@ -137,6 +137,8 @@ const method = `To measure all sections again, or some of them:
 	go -C bench run . -o README.md ring lb
 
 The values are medians, and the best one of a row is **bold**. On another machine the values differ, but the ratios within a table are similar.
+
+Two comparisons are modules of their own: [pbft with CometBFT](pbft/README.md), and [crdt/replicate with dskit](replicate/README.md).
 `
 
 // origin says where the figures of a section come from.
