@@ -39,18 +39,20 @@ func (c *countChange) UnmarshalBinary(data []byte) error {
 func (s *dotCounts) decode(r *reader, c *causalContext, isDelta bool) {
 	var encoded dotValues[[]byte]
 	encoded.decode(r, c, isDelta)
-	hasTotals := false
+	totals := map[vclock.Dot][]count{}
 	for _, v := range encoded.list {
 		var change countChange
 		if isRelease1Count(v.value) {
-			change, hasTotals = decodeRelease1Count(r, v.dot, v.value), true
+			totals[v.dot] = decodeRelease1Count(r, v.value)
+			change.combinedSpan = v.dot.Counter // all earlier ones
 		} else if err := change.UnmarshalBinary(v.value); err != nil {
 			r.fail(err)
 		}
 		s.list = append(s.list, dotValue[countChange]{v.dot, change})
 	}
-	if hasTotals {
+	if len(totals) > 0 {
 		s.dropCombinedChanges()
+		s.addRelease1Counts(totals)
 	}
 }
 

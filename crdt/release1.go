@@ -1,34 +1,61 @@
 package crdt
 
-import "github.com/parley-go/parley/vclock"
+import (
+	"encoding/binary"
+
+	"github.com/parley-go/parley/vclock"
+)
 
 // Release 1 encoded counters in other layouts under the same format number. They are only read.
 //
 //   - A GCounter or PNCounter ends before the list of combined replicas.
 //   - The parts of a BoundedCounter have no ID.
 //   - In an ORMap, a dot does not hold one change. It holds an encoded counter with all that the
-//     replica of the dot has counted under the key.
+//     replica of the dot has counted or merged under the key.
 
 // release1ID is the ID of the parts of a BoundedCounter that were saved without one. It is the
 // same on all replicas, so their states still merge.
 const release1ID = 1
 
-// isRelease1Count reports whether the value of a dot is a counter with at most one part, and not
-// a countChange. No countChange begins like that: one that counts both up and down is combined, so
-// its third number is not 0, and it ends after that number.
+// isRelease1Count reports whether the value of a dot is a counter, and not a countChange. No
+// countChange begins like that: one that counts both up and down is combined, so its third number
+// is not 0, and it ends after that number.
 func isRelease1Count(data []byte) bool {
 	if len(data) < 3 || data[0] != format || data[1] != kindGCounter && data[1] != kindPNCounter {
 		return false
 	}
-	return data[2] == 0 || data[2] == 1 && len(data) > 3
+	parts, size := binary.Uvarint(data[2:])
+	return size > 0 && (parts == 0 || len(data) > 2+size)
 }
 
-// decodeRelease1Count returns a change that includes all earlier ones of its replica.
-func decodeRelease1Count(r *reader, dot vclock.Dot, data []byte) countChange {
+func decodeRelease1Count(r *reader, data []byte) []count {
 	var counter counts
 	if err := counter.unmarshalBinary(data, data[1]); err != nil {
 		r.fail(err)
 	}
-	up, down := counter.totals()
-	return countChange{up: up.low, down: down.low, combinedSpan: dot.Counter}
+	return counter.parts
+}
+
+// addRelease1Counts adds the counters of dots to their changes.
+//
+// After a Merge inside the map, the count of a replica can be under several dots, and only the
+// highest one counts. So a dot gets the count of its own replica, and of the other counts what
+// exceeds those that were added before.
+func (s *dotCounts) addRelease1Counts(counters map[vclock.Dot][]count) {
+	added := map[string]count{}
+	for _, own := range []bool{true, false} {
+		for i, v := range s.list {
+			change := &s.list[i].value
+			for _, part := range counters[v.dot] {
+				if (part.replica == v.dot.Node) != own {
+					continue
+				}
+				before := added[part.replica]
+				highest := count{up: max(before.up, part.up), down: max(before.down, part.down)}
+				change.up = addSaturating(change.up, highest.up-before.up)
+				change.down = addSaturating(change.down, highest.down-before.down)
+				added[part.replica] = highest
+			}
+		}
+	}
 }

@@ -65,6 +65,14 @@ func mergeOldStates[S crdt.State[S]](newState func(replica string) S) func(*test
 	}
 }
 
+// Release 1 let a counter in a map merge other counters. A dot then holds the counts of several
+// replicas, and the count of one replica can be under several dots.
+func TestMergedCountersOfRelease1Load(t *testing.T) {
+	for _, line := range release1Lines(t, "merged-counters.txt") {
+		mergeOldStates(crdt.NewORMap[int, *crdt.PNCounter])(t, strings.Fields(line)[1:])
+	}
+}
+
 // After a lost delta, release 1 held two totals of one replica, here 2 and 5.
 func TestTotalsOfRelease1AreNotAddedUp(t *testing.T) {
 	m := crdt.NewORMap[string, *crdt.GCounter]("a")
@@ -81,8 +89,8 @@ func isUpgradeOf(s sample, old, upgraded string) bool {
 		return upgraded == old+"\x00"
 	case "BoundedCounter": // each part gets the ID 1
 		return len(upgraded) > len(old) && strings.ReplaceAll(upgraded, "\x01", "") == strings.ReplaceAll(old, "\x01", "")
-	case "ORMap of PNCounter": // holds the length and the header of a counter with at most one part
-		return regexp.MustCompile(`[\x01-\x7f]\x01[\x01\x02][\x00\x01]`).MatchString(old)
+	case "ORMap of PNCounter": // holds the length and the header of a counter
+		return regexp.MustCompile(`\x03\x01[\x01\x02]\x00|([\x04-\x7f]|[^\x00-\x7f][\x01-\x7f])\x01[\x01\x02]`).MatchString(old)
 	}
 	return false
 }
