@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/quorum/internal/placement"
 )
 
@@ -27,6 +28,15 @@ func TestKindsOfRelease2AreFrozen(t *testing.T) {
 	text += fmt.Sprintln("replies", replyOK, replyOtherView, replySkew, replyTooOld, replyTooManySiblings)
 	text += fmt.Sprintln("phases", placement.NoMembers, placement.Copying, placement.Switching, placement.Stable)
 	requireGolden(t, "testdata/release2/kinds.golden", text)
+}
+
+// Each line has one flag set, so that swapping two changes the bytes.
+func TestFlagsOfAReportAreFrozen(t *testing.T) {
+	var text []byte
+	for _, report := range []core.Report{{Replaced: true}, {HandedOver: true}, {Intact: true}, {KeepsExpiry: true}, {AllKeepExpiry: true}} {
+		text = fmt.Appendf(text, "%x\n", newSample("report", core.Format3, report, core.Report{}, (*core.Report).Code).encoded)
+	}
+	requireGolden(t, "testdata/release3/flags.golden", string(text))
 }
 
 func TestStoredValuesAreFrozen(t *testing.T) {

@@ -63,6 +63,16 @@ func TestTheSavedStateIsFrozen(t *testing.T) {
 	}
 }
 
+// The golden file has both flags set, so it cannot tell them apart.
+func TestTheOrderOfTheSavedFlagsIsFrozen(t *testing.T) {
+	data := golden(t, "release3/state.golden")
+	data[len(data)-1] = 0
+	s, ok := decode(data, placement.Membership{})
+	require.True(t, ok)
+	require.True(t, s.intact)
+	require.False(t, s.allKeepExpiry)
+}
+
 func TestAStateOfRelease1IsReadyIfTheMembersAreTheSame(t *testing.T) {
 	for members, ready := range map[string]bool{"a": true, "ab": false} {
 		first := stable(members)
