@@ -52,7 +52,7 @@ func serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer s.Close()
+	defer func() { _ = s.Close() }() // for the errors below; Run closes it otherwise
 
 	access := admin.Config{Node: s.Transport.Local(), Authorize: admin.Token(os.Getenv("PARLEY_TOKEN"))}
 	page, err := admin.New(access, admin.Raft("state", s.Node), admin.Leases("lease", s.Leases), admin.Gossip("members", s.Cluster))
