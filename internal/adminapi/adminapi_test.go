@@ -39,9 +39,8 @@ func TestSelect(t *testing.T) {
 }
 
 // The view has only printable texts, whatever the names and errors are.
-func FuzzView(f *testing.F) {
-	f.Add("a\x1b]0;title\a\r\n\u202e\xff")
-	f.Fuzz(func(t *testing.T, s string) {
+func TestViewIsPrintable(t *testing.T) {
+	for _, s := range []string{"", "a\x1b]0;title\a\r\n\u202e\xff", strings.Repeat("é\x00", 300)} {
 		status := Status{
 			Node: s, Problems: []Problem{{Error, s, s}}, Ready: Answer{Reasons: []string{s}}, CanStop: Answer{OK: true, Unchecked: []string{s}},
 			Raft:       []Raft{{Name: s, Leader: s + "x", Members: []RaftMember{{Name: s, Voter: true, Healthy: true, State: s}}}},
@@ -75,5 +74,5 @@ func FuzzView(f *testing.F) {
 		}
 		all := strings.Join(texts, " ")
 		require.True(t, utf8.ValidString(all) && !strings.ContainsFunc(all, func(r rune) bool { return !unicode.IsPrint(r) }), "%q", all)
-	})
+	}
 }
