@@ -78,7 +78,7 @@ func Main(m *testing.M) {
 
 // StartEtcd runs etcd with its data in the folders 0, 1 and 2 of dir.
 func StartEtcd(b *testing.B, dir string) Cluster {
-	addresses := freeAddresses(b, 2*Count)
+	addresses := savedAddresses(b, dir)
 	var peers []string
 	for i := range Count {
 		peers = append(peers, fmt.Sprintf("%d=http://%s", i, addresses[i]))
@@ -101,6 +101,18 @@ func StartEtcd(b *testing.B, dir string) Cluster {
 		untilReady(b, c.Connect(b, i))
 	}
 	return c
+}
+
+// savedAddresses returns the same addresses at every start, because etcd keeps those of its peers.
+func savedAddresses(b *testing.B, dir string) []string {
+	path := filepath.Join(dir, "addresses")
+	if saved, err := os.ReadFile(path); err == nil {
+		return strings.Fields(string(saved))
+	}
+	addresses := freeAddresses(b, 2*Count)
+	require.NoError(b, os.MkdirAll(dir, 0o700))
+	require.NoError(b, os.WriteFile(path, []byte(strings.Join(addresses, " ")), 0o600))
+	return addresses
 }
 
 // runEtcd runs an etcd server with its default settings until standard input is closed.
