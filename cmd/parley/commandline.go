@@ -58,7 +58,7 @@ func (o *options) flagSet() *flag.FlagSet {
 	number(&o.limit, "limit", "largest `number` to print (default 100 dead letters, or all entries)")
 	number(&o.from, "from", "`index` of the first entry to print")
 	f.StringVar(&o.name, "name", "", "`name` of the node that will use the directory")
-	f.StringVar(&o.group, "group", "", "`name` of the Raft group, as in raft.Config.Group; with package server, state or lease")
+	f.StringVar(&o.group, "group", "", "`name` of the Raft group, such as state or lease (default: the one that the backup names)")
 	f.StringVar(&o.voters, "voters", "", "`names` of the voters of the new group, such as a,b,c")
 	f.StringVar(&o.learners, "learners", "", "`names` of its learners")
 	f.StringVar(&o.dir, "dir", "certs", "`directory` of the authority and the certificates")

@@ -124,7 +124,7 @@ var commands = []command{
 		details: "This can lose acknowledged commands. Follow docs/raft-operations.md.",
 	},
 	{
-		name: "wal restore", args: "FILE DIR", flags: "name group voters learners", run: (*app).restoreLog,
+		name: "wal restore", args: "FILE DIR", flags: "name group voters learners yes", run: (*app).restoreLog,
 		summary: "make the log of a new group from a backup",
 		details: "DIR must be empty. Do this for each member, with the same FILE, -voters and -learners.",
 	},

@@ -29,6 +29,13 @@ func TestTexts(t *testing.T) {
 	}
 }
 
+// Stored backups end with this line.
+func TestGroupLineOfVersion1(t *testing.T) {
+	group, found := ParseGroupLine([]byte("data\nparley group v1 \"state\"\n"))
+	require.True(t, found)
+	require.Equal(t, "state", group)
+}
+
 func TestSelect(t *testing.T) {
 	parts := []Part{{Name: "raft/state", Kind: KindRaft}, {Name: "raft/lease", Kind: KindRaft}, {Name: "lease", Kind: KindLeases}, {Name: "state", Kind: KindRaft}}
 	for name, want := range map[string][]int{"": {0, 1, 3}, "raft": {0, 1}, "lease": {1}, "state": {3}, "raf": nil} {

@@ -163,6 +163,7 @@ func TestRaftBackupIsRestored(t *testing.T) {
 	c.kill("a", "b", "c")
 
 	c.run(1, "not empty", "parley wal restore -name a -group state -voters a,b,d state.backup a/state")
+	c.run(1, `backup of group "lease"`, "parley wal restore -name d -group state -voters a,b,d lease.backup d/state")
 	c.run(0, "for the TTL", `mkdir old; mv a b c old
 		for node in a b d; do for group in state lease; do
 			parley wal restore -name $node -group $group -voters a,b,d $group.backup $node/$group
@@ -192,8 +193,9 @@ func TestRaftRecoversFromALostMajority(t *testing.T) {
 	c.run(0, "key-16=value-16", "parley wal dump b/state")
 	c.run(1, "even if they were acknowledged", "parley wal recover b/state")
 	c.run(0, "Recovered", "parley wal recover b/state -yes; parley wal recover b/lease -yes; mv a a.old")
-	c.start("", "b", "a", "c")
+	c.start(five, "b")
 	c.waitReady("b")
+	c.start("", "a", "c")
 	c.await(0, "", "parley members add a -addr $b; parley members add c -addr $b")
 	c.waitReady("a", "c")
 	c.kill("b")
