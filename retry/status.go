@@ -118,11 +118,18 @@ func parsePushback(field string) (wait time.Duration, ok bool) {
 
 // parseRetryAfter parses a Retry-After field, which is a number of seconds or a date
 // (RFC 9110, section 10.2.3). A date is compared with the Date header of the server, if
-// there is one, because the clocks of client and server may differ.
+// there is one, because the clocks of client and server may differ. The seconds may
+// have a fraction, which the RFC does not allow but some servers send.
 func parseRetryAfter(field, date string, now time.Time) (wait time.Duration, ok bool) {
 	field = strings.TrimSpace(field)
 	if isNumber(field) {
 		return parseDuration(field, time.Second), true
+	}
+	if whole, fraction, _ := strings.Cut(field, "."); isNumber(whole) && isNumber(fraction) {
+		if wait, err := time.ParseDuration(field + "s"); err == nil {
+			return wait, true
+		}
+		return maxDuration, true
 	}
 	at, err := http.ParseTime(field)
 	if err != nil {
