@@ -3,11 +3,9 @@ package retry
 import (
 	"context"
 	"fmt"
-	"io"
 	"net/http"
 	"net/http/httptrace"
 	"sync/atomic"
-	"time"
 
 	"github.com/parley-go/parley/internal/callerror"
 	"github.com/parley-go/parley/internal/httpwrap"
@@ -57,6 +55,10 @@ func RoundTripper(p Policy, next http.RoundTripper) http.RoundTripper {
 //
 // Two calls that make the same change can conflict. If one of them gets the status 404, 409, 410,
 // 412 or 423, the round tripper waits for the answer to the other.
+//
+// While other calls are pending, the body of a failed response is moved into memory, which frees its
+// connection for them. If they are rejected, the caller gets that response. Its body then ends with
+// an error if it was longer than 256 KiB or took more than 100 ms.
 //
 // To use both, put the hedges inside the retries:
 //
@@ -287,19 +289,4 @@ func closeRequestBody(req *http.Request) {
 	if req.Body != nil {
 		_ = req.Body.Close()
 	}
-}
-
-const (
-	drainBytes = 4 << 10
-	drainTime  = time.Second
-)
-
-// drainAndClose reads the rest of a body and closes it, so that the connection can be
-// reused. If the rest is long or slow, it only closes the body, which also closes the
-// connection. It calls cancel, which makes a blocked Read return.
-func drainAndClose(body io.ReadCloser, cancel func()) {
-	defer cancel()
-	defer time.AfterFunc(drainTime, cancel).Stop()
-	_, _ = io.CopyN(io.Discard, body, drainBytes)
-	_ = body.Close()
 }

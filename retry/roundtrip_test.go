@@ -370,7 +370,7 @@ type blockedReader struct{ ctx context.Context }
 
 func (s *blockedReader) Read([]byte) (int, error) { <-s.ctx.Done(); return 0, s.ctx.Err() }
 
-func TestBlockedBodyDelaysTheRetryByOneSecond(t *testing.T) {
+func TestBlockedBodyDelaysTheRetryOnlyBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newServer(answer{status: 503}, answer{status: 200})
 		next := roundTrip(func(req *http.Request) (*http.Response, error) {
@@ -382,7 +382,7 @@ func TestBlockedBodyDelaysTheRetryByOneSecond(t *testing.T) {
 		})
 		resp, err := retry.RoundTripper(retry.Policy{Backoff: noWait}, next).RoundTrip(request(t, "GET", ""))
 		require.NoError(t, err)
-		require.Equal(t, []time.Duration{0, time.Second}, s.at)
+		require.Equal(t, []time.Duration{0, 100 * time.Millisecond}, s.at)
 		require.Equal(t, int32(1), s.bodies[0].closed.Load())
 		text(t, resp)
 	})
