@@ -158,7 +158,7 @@ type DeadLetter struct {
 
 // Status describes a group. Each unsettled message counts as Waiting, Leased or Retrying.
 type Status struct {
-	Waiting     int // messages that wait for a consumer, or for an earlier message of their key
+	Waiting     int // messages that wait for a consumer, an earlier message of their key, or their DeliverAt
 	Leased      int // messages that handlers are working on
 	Retrying    int // messages that wait for the end of a back-off, or are postponed
 	DeadLetters int // messages that the group has given up on

@@ -42,7 +42,8 @@ type Header struct {
 // a restart of the broker. Only the ids are compared. An id has 1 to 256 bytes.
 //
 // LogConfig.DuplicateWindow says how long a Log remembers an id. Receivers see the id as the
-// header "parley.id".
+// header "parley.id". Leave it out if you copy the headers of a message to a new one, which would
+// otherwise count as a repeat of any message with that id in its topic.
 func ID(id string) Header { return Header{reserved.ID, id} }
 
 // DeliverAt returns a header that keeps a message from groups until a time. Until then the

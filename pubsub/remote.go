@@ -175,7 +175,9 @@ func Connect(t transport.Transport, node string) (*Client, error) {
 // always returns nil.
 //
 // Close does not wait for handlers, and their messages are delivered again after Group.Lease.
-// To avoid that, first end the contexts of Consume and wait until it returns.
+// As in a crash, the interrupted delivery counts, so a message in the last of Group.MaxDeliveries
+// becomes a dead letter instead. To avoid both, first end the contexts of Consume and wait until
+// it returns.
 func (c *Client) Close() error {
 	c.markClosed()
 	return nil
