@@ -44,7 +44,8 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Open opens a directory, and creates it if it does not exist. It reads no records.
+// Open opens a directory, and creates it if it does not exist. It reads no records. A new Storage
+// needs a directory without files, except for hidden ones.
 //
 // Errors: [ErrLocked], [quorum.ErrInvalid], [quorum.ErrCorrupt], [quorum.ErrNewerFormat],
 // and those of the file system and of Pebble.
@@ -80,7 +81,8 @@ func hasFile(names []string, pattern string) bool {
 func hasTables(names []string) bool { return hasFile(names, "*.sst") }
 func hasLogs(names []string) bool   { return hasFile(names, "[0-9]*.log") }
 
-// lockDirectory refuses the database of another program, because Pebble would change it.
+// lockDirectory refuses a directory with other files. Pebble would change the database of another
+// program, and a node would not see the records of another Storage.
 func lockDirectory(dir string) (io.Closer, error) {
 	files := disk.OS{}
 	if err := files.MakeDir(dir); err != nil {
@@ -90,14 +92,21 @@ func lockDirectory(dir string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	if (hasTables(names) || hasLogs(names)) && !hasFile(names, markerFile) {
-		return nil, fmt.Errorf("%w: the directory has a database, but no file %s: it is not that of a quorum store, or only a part of a backup", quorum.ErrInvalid, markerFile)
+	names = slices.DeleteFunc(names, func(name string) bool { return name[0] == '.' })
+	if len(names) > 0 && !hasFile(names, markerFile) {
+		return nil, fmt.Errorf("%w: the directory has the file %q, but no file %s: it is not that of a quorum store on Pebble, or only a part of a backup", quorum.ErrInvalid, names[0], markerFile)
 	}
 	lock, err := files.Lock(filepath.Join(dir, markerFile))
 	if errors.Is(err, disk.ErrLocked) {
 		return nil, ErrLocked
 	}
-	return lock, err
+	if err != nil {
+		return nil, err
+	}
+	if err := files.SyncDir(dir); err != nil { // a crash must not leave other files without the marker
+		return nil, errors.Join(err, lock.Close())
+	}
+	return lock, nil
 }
 
 // open opens a directory that exists.

@@ -122,6 +122,22 @@ func TestOpenRefusesMistakes(t *testing.T) {
 	require.ErrorContains(t, err, "not that of a quorum store")
 }
 
+func TestOpenRefusesTheDirectoryOfAnotherStorage(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0o700))
+	for _, name := range []string{".keep", "quorum.db"} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
+	}
+	s, err := Open(dir, Config{})
+	if err == nil {
+		_ = s.Close()
+	}
+	require.ErrorIs(t, err, quorum.ErrInvalid)
+	require.ErrorContains(t, err, "quorum.db")
+	removeFiles(t, dir, "quorum.db")
+	mustOpen(t, dir)
+}
+
 func glob(t *testing.T, dir, pattern string) []string {
 	paths, err := filepath.Glob(filepath.Join(dir, pattern))
 	require.NoError(t, err)
