@@ -83,9 +83,11 @@ func (s *Storage) write(changes []change) error {
 		set(b, bucketKey(bucket), binary.BigEndian.AppendUint64(nil, sum))
 	}
 	set(b, []byte{totalsTag}, encodeTotals(totals))
+	_ = b.Merge([]byte{countTag}, encodeCount(1), nil) // see set
 	if err := b.Commit(pebble.Sync); err != nil {
 		return s.fail(err)
 	}
+	_ = s.count.set(s.count.n + 1) // the file may have a lower count
 	s.sums.update(buckets, totals)
 	return b.Close()
 }

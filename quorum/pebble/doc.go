@@ -36,5 +36,8 @@
 // the records of a damaged block from the other owners. But the block stays, and keeps Pebble from
 // compacting its table. So Status.Err reports it until you replace the directory with an empty one.
 //
+// If writes are missing because a log or the list of tables is damaged, [Open] fails. Only after a
+// crash of the machine can damage in the last 32 KiB of the log pass for an unfinished write.
+//
 // The directory is a database of github.com/cockroachdb/pebble, a log-structured merge tree.
 package pebble

@@ -15,6 +15,7 @@ import (
 // changes a record together with all that describes it.
 const (
 	bucketTag = 'b' // bucket (2 bytes): the sum of its digests (8 bytes)
+	countTag  = 'c' // the number of commits (8 bytes); see countMerger
 	hashTag   = 'h' // hash (8 bytes), key: the entry of the record
 	totalsTag = 'm' // the layout, and the hashtree.Totals
 	recordTag = 'r' // key: the encoded quorum.Record

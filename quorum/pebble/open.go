@@ -116,6 +116,9 @@ func open(files vfs.FS, dir string, c Config) (*Storage, error) {
 		if s.db != nil && !s.holdsLocks.Load() {
 			_ = s.db.Close() // the first error says more
 		}
+		if s.count.file != nil {
+			_ = s.count.file.Close()
+		}
 		return nil, err
 	}
 	return s, nil
@@ -129,8 +132,11 @@ func (s *Storage) open(c Config) error {
 	if err := s.files.RemoveAll(s.files.PathJoin(s.dir, backupsDir)); err != nil {
 		return err
 	}
+	if err := s.count.open(s.files, s.dir); err != nil {
+		return err
+	}
 	s.incomplete.Store(hasFile(names, incompleteFile))
-	if hasTables(names) && !hasLogs(names) { // Pebble would silently lack the latest writes
+	if (hasTables(names) || s.count.n > 0) && !hasLogs(names) { // Pebble would silently lack the latest writes
 		if err := createFile(s.files, s.dir, incompleteFile); err != nil {
 			return err
 		}
@@ -138,13 +144,19 @@ func (s *Storage) open(c Config) error {
 	}
 	options := s.options(c)
 	options.ErrorIfNotExists = hasTables(names) || hasLogs(names) // a new database would delete them
+	if err := s.checkListOfTables(options); err != nil {
+		return err
+	}
 	if s.db, err = pebble.Open(s.dir, options); errors.Is(err, pebble.ErrDBDoesNotExist) {
 		return fmt.Errorf("%w: the directory has data, but its list of tables is missing: %w", quorum.ErrCorrupt, err)
 	}
 	if err != nil {
 		return err
 	}
-	return s.loadSums()
+	if err := s.loadSums(); err != nil {
+		return err
+	}
+	return s.count.compare(s.db, s.incomplete.Load())
 }
 
 func (s *Storage) options(c Config) *pebble.Options {
@@ -152,6 +164,7 @@ func (s *Storage) options(c Config) *pebble.Options {
 		FS:                    s.files,
 		FormatMajorVersion:    pebble.FormatTableFormatV6, // can tell a damaged log from one that a crash has cut short
 		CacheSize:             cmp.Or(c.CacheBytes, DefaultCacheBytes),
+		Merger:                countMerger,
 		MemTableSize:          memTableBytes,
 		L0StopWritesThreshold: 32,
 		Logger:                logger{cmp.Or(c.Logger, slog.New(slog.DiscardHandler))},

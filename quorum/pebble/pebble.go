@@ -28,6 +28,7 @@ type Storage struct {
 	sums    sums
 	recent  recentRecords
 	commits commitQueue
+	count   commitCount // guarded by commits.running
 
 	failure      atomic.Pointer[error] // why the Storage cannot be used any more
 	holdsLocks   atomic.Bool           // Pebble has panicked, and may not have released them
@@ -247,7 +248,7 @@ func (s *Storage) Close() error {
 	if s.holdsLocks.Load() {
 		return withDirectory(s.dir, errors.New("the database has failed, and cannot be closed: restart the process"))
 	}
-	err := s.db.Close()
+	err := errors.Join(s.db.Close(), s.count.file.Close())
 	if s.lock != nil {
 		err = errors.Join(err, s.lock.Close())
 	}
