@@ -23,6 +23,8 @@ type conn struct {
 	dialled bool // by this node
 	id      connID
 	version byte // of the protocol, the newest that both nodes support; only if not dialled
+	// peerStarted identifies the process that has accepted the connection; 0 if that is unknown.
+	peerStarted atomic.Uint64
 
 	small, large *stream
 	ready        chan struct{} // closed when small is connected

@@ -108,7 +108,7 @@ func (c *conn) handshake(raw net.Conn, large bool) (*socket, *hello, error) {
 	if h.name != c.peer.name {
 		return nil, nil, fmt.Errorf("handshake: the node at %s is %q", raw.RemoteAddr(), h.name)
 	}
-	return sock, h, nil
+	return sock, h, c.peer.checkDialled(c, h.conn.started)
 }
 
 // exchangeHellos sends the hello of the node that dials, and reads the answer.
@@ -135,3 +135,10 @@ func limitHandshake(ctx context.Context, raw net.Conn, timeout time.Duration) (s
 
 // hello returns the hello of this node.
 func (t *Transport) hello() *hello { return &hello{name: t.name, keepAlive: t.config.KeepAlive} }
+
+// answer returns the hello with which this node accepts.
+func (t *Transport) answer() *hello {
+	h := t.hello()
+	h.conn.started = t.startedAt()
+	return h
+}

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -123,4 +124,23 @@ func TestPEMIsReadAsEditorsSaveIt(t *testing.T) {
 		_, err = tcp.ParseAuthority(save(other), save(key))
 		require.NoError(t, err, name)
 	}
+}
+
+func TestCallsGoToTheLaterOfTwoProcessesWithOneName(t *testing.T) {
+	c := newCluster(t, plain)
+	a := c.join("a", tcp.Config{})
+	c.join("b", tcp.Config{})
+	require.NoError(t, call(t, a, "b"))
+	started := time.Now()
+	eventually(t, "the clock has advanced", func() bool { return time.Now().UnixNano() > started.UnixNano() })
+	later := c.listen("b", tcp.Config{})
+	later.Serve("echo", echo)
+	require.NoError(t, call(t, later, "a"))
+	eventually(t, "the old address is refused", func() bool {
+		err := call(t, a, "b")
+		require.Error(t, err)
+		return strings.Contains(err.Error(), "was started later")
+	})
+	c.setAddress("b", later.Addr().String())
+	eventually(t, "the new address works", func() bool { return call(t, a, "b") == nil })
 }

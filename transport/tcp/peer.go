@@ -130,11 +130,14 @@ func (p *peer) accept(sock *socket, h *hello) error {
 	if replaced != nil {
 		replaced.cleanUp(errReplaced)
 	}
+	if out := p.outgoing.Load(); out != nil && startedBefore(out.peerStarted.Load(), h.conn.started) {
+		out.fail(errReplaced) // or the answers to the new process would go to the old one
+	}
 	s := c.small
 	if h.large {
 		s = c.large
 	}
-	if _, err := sock.Write(appendHello(nil, p.t.hello())); err != nil {
+	if _, err := sock.Write(appendHello(nil, p.t.answer())); err != nil {
 		c.fail(readableError(err))
 		return fmt.Errorf("handshake: %w", readableError(err))
 	}
@@ -181,6 +184,21 @@ func (p *peer) connectionForStream(h *hello) (c, replaced *conn, err error) {
 	}
 	return c, replaced, nil
 }
+
+// checkDialled returns an error if this node has reached an earlier process than the one that is
+// connected to it under the name of the peer.
+func (p *peer) checkDialled(c *conn, started uint64) error {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c.peerStarted.Store(started)
+	if in := p.incoming; in != nil && startedBefore(started, in.id.started) {
+		return nameInUse(p.name, in.remoteAddr())
+	}
+	return nil
+}
+
+// startedBefore compares the starts of two processes. Release 2 answers a hello with 0.
+func startedBefore(a, b uint64) bool { return a != 0 && a < b }
 
 // nameInUse is the error for a node whose name another process uses. Of two processes with
 // one name, the one that was started later is accepted, because the other may have crashed.
