@@ -21,7 +21,8 @@ type core struct {
 	digest uint64  // of all entries with state alive
 	recent []*peer // whose entries changed lately, newest last
 
-	discovered []string // further seeds
+	discovered     []string // further seeds
+	discoveryFails bool     // no address has answered in the last round
 
 	probes               []*probe
 	indirectProbes       []indirectProbe

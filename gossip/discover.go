@@ -186,7 +186,10 @@ func (d *discovery) report(err error) {
 	if c.ctx.Err() != nil {
 		return
 	}
-	c.useCore(func(time.Duration) { c.discoverErr, c.core.changed = err, c.core.changed || err != nil })
+	c.useCore(func(time.Duration) {
+		c.discoverErr, c.core.discoveryFails = err, err != nil
+		c.core.changed = c.core.changed || err != nil // for Ready
+	})
 	if err == nil || !d.missesCluster() {
 		d.problem = ""
 	} else if d.problem != err.Error() {

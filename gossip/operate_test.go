@@ -253,3 +253,16 @@ func TestJSONLosesNothing(t *testing.T) {
 		require.Contains(t, string(text), `"Err":"gossip: closed"`)
 	})
 }
+
+func TestAMemberThatHasLeftReturnsWhileTheSeedIsDown(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, clusters := w.T(), startMembers(w, "a", "b", "c", "d")
+		w.Crash("a")
+		require.NoError(t, clusters["b"].Leave(t.Context()))
+		w.Crash("b")
+		time.Sleep(10 * time.Second)
+		b := join(t, w.Restart("b", nil))
+		time.Sleep(10 * time.Second)
+		require.Equal(t, []string{"b", "c", "d"}, names(b))
+	})
+}

@@ -21,7 +21,11 @@ func (c *core) contactMissing() {
 		return
 	}
 	c.forget(func(p *peer) bool { return c.now-p.removedAt >= c.forgetAfter })
-	c.pingOneOf(c.missingSeeds())
+	missing := c.missingSeeds()
+	c.pingOneOf(missing)
+	if len(missing) > 0 || c.discoveryFails {
+		c.pingLeft()
+	}
 	c.pingFailed()
 	if c.hearsNothing() {
 		c.pingOneOf(c.rings[0]) // all that this node monitors may be gone
@@ -77,6 +81,20 @@ func (c *core) pingFailed() {
 	c.ping(recent)
 	if stable := c.pickByRank(failed, func(p *peer) time.Duration { return p.removedAt - p.knownSince }); stable != recent {
 		c.ping(stable)
+	}
+}
+
+// pingLeft pings a member that has left, preferably one of the last. If it has restarted while its
+// seeds are down, it knows no other node.
+func (c *core) pingLeft() {
+	var gone []*peer
+	for _, p := range c.sorted {
+		if p.state == left && !p.failed && p != c.self { // a failed one has left through Forget
+			gone = append(gone, p)
+		}
+	}
+	if len(gone) > 0 {
+		c.ping(c.pickByRank(gone, func(p *peer) time.Duration { return p.removedAt }))
 	}
 }
 
