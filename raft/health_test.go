@@ -116,6 +116,12 @@ func TestHealthFindsMembersThatAnswerButDoNotWork(t *testing.T) {
 		require.NotEmpty(t, d.health("b").Members[2].Problem)
 		d.Link("a", "c").Set(sim.Faults{})
 
+		time.Sleep(3 * time.Second)
+		d.Link("c", "a").Set(sim.Faults{Drop: 1})
+		time.Sleep(1200 * time.Millisecond)
+		require.Contains(t, d.health("b").Members[2].Problem, "do not reach the leader")
+		d.Link("c", "a").Set(sim.Faults{})
+
 		defer d.states["c"].block()()
 		time.Sleep(8 * time.Second)
 		c := d.health("b").Members[2]
@@ -277,5 +283,57 @@ func TestEntriesAreDescribed(t *testing.T) {
 		}
 		require.Regexp(t, `(?s)^new group:.*new session:.*command 1 of session \d+:once.*voters \["a" "b"\], changing from .*unknown entry of kind 2`, all.String())
 		require.Contains(t, all.String(), "command:x\n")
+	})
+}
+
+func TestARemovedVoterIsNotToldToRecover(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		require.NoError(t, d.nodes["a"].Remove(d.ctx, "c"))
+		d.crash("c")
+		d.storages["c"] = raft.NewMemoryStorage()
+		d.start(abc, "c")
+		time.Sleep(10 * time.Second)
+		reason := d.nodes["c"].Status().NoLeaderReason
+		require.Contains(t, reason, "add it again")
+		require.NotContains(t, reason, "Recover")
+	})
+}
+
+func TestRestoredNodesNameTheOneThatWasLeftOut(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		var backup bytes.Buffer
+		require.NoError(t, d.nodes["a"].Backup(d.ctx, &backup))
+		for _, name := range []string{"b", "a"} { // so that c has a later term than the backup
+			require.NoError(t, d.nodes["c"].TransferLeadership(d.ctx, name))
+		}
+		time.Sleep(time.Second)
+		for _, name := range abc {
+			d.crash(name)
+		}
+		for _, name := range abc[:2] {
+			d.storages[name] = raft.NewMemoryStorage()
+			require.NoError(t, raft.Restore(d.storages[name], raft.Identity{Node: name}, raft.Membership{Voters: abc}, bytes.NewReader(backup.Bytes())))
+		}
+		d.start(abc, abc...)
+		time.Sleep(10 * time.Second)
+		require.Regexp(t, "another group than .*: c;", d.nodes["a"].Status().NoLeaderReason)
+		require.Regexp(t, "restore this node|another group", d.nodes["c"].Status().NoLeaderReason)
+	})
+}
+
+func TestRestoreRefusesTheBackupOfAnotherGroup(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		m := raft.Membership{Voters: []string{"a"}}
+		node, err := d.hosts["a"].Start(raft.Config{Group: "lease", Storage: raft.NewMemoryStorage(), StateMachine: &recorder{}, Voters: m.Voters})
+		require.NoError(t, err)
+		var backup bytes.Buffer
+		require.NoError(t, errors.Join(node.Ready(d.ctx), node.Backup(d.ctx, &backup)))
+		old, found := bytes.CutSuffix(backup.Bytes(), []byte("\nparley raft group 1\nlease"))
+		require.True(t, found, "the format is frozen")
+
+		storage, id := raft.NewMemoryStorage(), raft.Identity{Group: "state", Node: "a"}
+		require.ErrorContains(t, raft.Restore(storage, id, m, bytes.NewReader(backup.Bytes())), `is of group "lease"`)
+		require.NoError(t, raft.Restore(storage, id, m, bytes.NewReader(old)), "a backup of release 2 has no name")
+		require.NoError(t, raft.Restore(raft.NewMemoryStorage(), raft.Identity{Group: "lease", Node: "a"}, m, &backup))
 	})
 }

@@ -27,6 +27,8 @@ type nodeReport struct {
 	silence time.Duration // since the last message of a leader
 
 	saveAge, applyAge time.Duration // see watchdog
+
+	unheard []string // only of a leader: the nodes whose replies do not arrive
 }
 
 // The flags of a nodeReport.
@@ -61,6 +63,11 @@ func reportOf(n *Node) nodeReport {
 	if c.Role() != core.Leader {
 		r.silence = n.host.now() - c.LastContact()
 	}
+	for _, p := range c.Peers() {
+		if c.Role() == core.Leader && n.host.now()-p.LastReply > n.config.Election {
+			r.unheard = append(r.unheard, p.ID)
+		}
+	}
 	r.group, r.saved = n.groupID(), min(c.SavedIndex(), c.CommitIndex())
 	r.saveAge, r.applyAge = n.watchdog.storage.age, n.watchdog.machine.age
 	return r
@@ -74,6 +81,10 @@ func (r nodeReport) append(b []byte) []byte {
 	for _, v := range [...]uint64{r.group, r.saved, uint64(r.silence), uint64(r.saveAge), uint64(r.applyAge)} {
 		b = binary.AppendUvarint(b, v)
 	}
+	b = binary.AppendUvarint(b, uint64(len(r.unheard)))
+	for _, name := range r.unheard {
+		b = appendString(b, name)
+	}
 	return b
 }
 
@@ -83,6 +94,9 @@ func decodeReport(response []byte) (nodeReport, error) {
 	report.reason = string(r.Bytes(math.MaxInt32))
 	report.group, report.saved = r.Uvarint(), r.Uvarint()
 	report.silence, report.saveAge, report.applyAge = time.Duration(r.Uvarint()), time.Duration(r.Uvarint()), time.Duration(r.Uvarint())
+	for count := r.Uvarint(); count > 0 && r.Err == nil; count-- {
+		report.unheard = append(report.unheard, string(r.Bytes(transport.MaxName)))
+	}
 	return report, r.Err
 }
 

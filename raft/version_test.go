@@ -18,7 +18,7 @@ import (
 func TestFieldsOfRelease3AreFrozen(t *testing.T) {
 	var got strings.Builder
 	fmt.Fprintf(&got, "request for a report: %x\n", (&request{op: opReport, group: []byte("g")}).append(nil))
-	fmt.Fprintf(&got, "report: %x\n", nodeReport{level: 1, version: 4, applied: 5, flags: 3, reason: "why", group: 6, saved: 7, silence: 8, saveAge: 9, applyAge: 10}.append(nil))
+	fmt.Fprintf(&got, "report: %x\n", nodeReport{level: 1, version: 4, applied: 5, flags: 3, reason: "why", group: 6, saved: 7, silence: 8, saveAge: 9, applyAge: 10, unheard: []string{"c"}}.append(nil))
 	fmt.Fprintf(&got, "flags: stalled %d, stopping %d, no leader %d, new disk %d\n", reportStalled, reportStopping, reportNoLeader, reportNewDisk)
 	fmt.Fprintf(&got, "refusal: %x\n", appendResponse(nil, nil, &remoteError{wrapped: []error{ErrRefused}}))
 	requireGolden(t, "testdata/release3/fields.txt", got.String())
@@ -40,7 +40,7 @@ func TestMarkOfAnAdoptedLogIsFrozen(t *testing.T) {
 }
 
 func FuzzReport(f *testing.F) {
-	f.Add(nodeReport{1, 2, 3, 4, "why", 5, 6, 7, 8, 9}.append(nil))
+	f.Add(nodeReport{1, 2, 3, 4, "why", 5, 6, 7, 8, 9, []string{"c"}}.append(nil))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if report, err := decodeReport(data); err == nil {
 			again, err := decodeReport(append(report.append(nil), "a later field"...))

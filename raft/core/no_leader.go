@@ -32,6 +32,8 @@ func (c *Core) diagnoseNoLeader() (r noLeaderReport) {
 			otherGroup = append(otherGroup, p.name)
 		case p.vote == voteUnknown:
 			silent = append(silent, p.name)
+		case c.isNewGroup() && c.log.last() >= restoredIndex && p.vote == voteRefused && p.hasCommittedEntries:
+			otherGroup = append(otherGroup, p.name) // it was not restored from the backup
 		case c.isNewGroup():
 			groupExists = groupExists || p.vote == voteRefused && p.hasCommittedEntries && c.log.last() == 0
 		case p.disk != c.registeredDisk(p.name):
@@ -55,10 +57,26 @@ func (c *Core) diagnoseNoLeader() (r noLeaderReport) {
 		return r
 	}
 	advice := "if a majority of the disks is lost for good, use Recover"
-	if n := len(c.Membership().Voters); !groupExists {
+	switch n := len(c.Membership().Voters); {
+	case !groupExists:
 		advice = fmt.Sprintf("the first leader needs %d of %d voters, so start them for the same group, or use Recover", bootstrapQuorum(n), n)
+	case c.votersWithData(r.missing) > n/2:
+		advice = "the other voters are a majority, so if this node was removed, add it again"
+	case c.Registered() && len(newDisk) > 0:
+		advice = "if they were restored from a backup, restore this node, too; " + advice
 	}
 	slices.Sort(r.missing)
 	r.reason = strings.Join(append(reasons, advice), "; ")
 	return r
+}
+
+// votersWithData counts the other voters that have refused their vote, have committed entries, and
+// are not missing. A node with an empty log has no other way to tell them from those with new disks.
+func (c *Core) votersWithData(missing []string) (count int) {
+	for _, p := range c.peers {
+		if c.Membership().IsVoter(p.name) && p.vote == voteRefused && p.hasCommittedEntries && !slices.Contains(missing, p.name) {
+			count++
+		}
+	}
+	return count
 }
