@@ -9,7 +9,6 @@ import (
 	"hash/crc32"
 	"io"
 	"slices"
-	"strings"
 
 	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/raft/internal/codec"
@@ -77,10 +76,7 @@ func (n *Node) failSnapshotCallers(reason error) {
 // A backup is a header and the contents of a snapshot. The header consists of backupMagic,
 // a version byte, the index and the term of the snapshot and the size of the contents in 8
 // bytes each, and a CRC-32C of that. Numbers are little-endian.
-//
-// If the group has a name, groupTrailer and the name follow. Release 2 neither writes nor reads them.
 const (
-	groupTrailer     = "\nparley raft group 1\n"
 	backupMagic      = "parley raft backup\n"
 	backupVersion    = 1
 	backupHeaderSize = len(backupMagic) + 1 + 3*8 + checksumSize
@@ -125,9 +121,6 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 		return err
 	}
 	_, err = io.Copy(w, &backupReader{n, ctx, io.NewSectionReader(r, 0, r.Size())})
-	if err == nil && n.config.Group != "" {
-		_, err = io.WriteString(w, groupTrailer+n.config.Group)
-	}
 	return err
 }
 
@@ -153,8 +146,8 @@ func (b *backupReader) Read(p []byte) (int, error) {
 // Restore the same backup with the same membership for all members. Then close the storage, and
 // start the nodes as usual.
 //
-// The errors are ErrMembership, ErrInvalid if the storage is not empty or the backup names
-// another group, and those of the backup and the storage. After an error, call Restore again.
+// The errors are ErrMembership, ErrInvalid if the storage is not empty, and those of the backup
+// and the storage. After an error, call Restore again.
 func Restore(storage Storage, id Identity, m Membership, backup io.Reader) error {
 	if err := errors.Join(m.Validate(), checkSpaces(ErrMembership, slices.Concat(m.Voters, m.Learners)...)); err != nil {
 		return err
@@ -172,19 +165,13 @@ func Restore(storage Storage, id Identity, m Membership, backup io.Reader) error
 	if _, err := identify(storage, id.Group, id.Node); err != nil {
 		return err
 	}
-	_, err = (&Config{Storage: storage, Voters: m.Voters, Learners: m.Learners, Backup: backup}).restoreBackup(func() error {
-		rest, err := io.ReadAll(io.LimitReader(backup, int64(len(groupTrailer)+MaxGroup)))
-		if group, named := strings.CutPrefix(string(rest), groupTrailer); err == nil && named && group != id.Group {
-			return fmt.Errorf("%w: the backup is of group %q, not of %q", ErrInvalid, group, id.Group)
-		}
-		return err
-	})
+	_, err = (&Config{Storage: storage, Voters: m.Voters, Learners: m.Learners, Backup: backup}).restoreBackup()
 	return err
 }
 
 // restoreBackup saves the snapshot of Config.Backup in the Storage, as the first state of
-// a new group. It calls checkRest when it has read the snapshot.
-func (c *Config) restoreBackup(checkRest func() error) (info SnapshotInfo, err error) {
+// a new group.
+func (c *Config) restoreBackup() (info SnapshotInfo, err error) {
 	if len(c.Voters) == 0 {
 		return info, fmt.Errorf("%w: Config.Voters is empty: must have the voters of the new group", ErrInvalid)
 	}
@@ -219,9 +206,6 @@ func (c *Config) restoreBackup(checkRest func() error) (info SnapshotInfo, err e
 	}
 	if err := content.verify(); err != nil {
 		return info, fmt.Errorf("%w: %w", errBackup, err)
-	}
-	if err := checkRest(); err != nil {
-		return info, err
 	}
 	return info, w.Commit()
 }

@@ -71,7 +71,7 @@ func requireGolden(t *testing.T, path, got string) {
 // restoreFromBackup restores a state machine as Start does.
 func restoreFromBackup(backup []byte) error {
 	n := &Node{config: Config{Storage: NewMemoryStorage(), StateMachine: &readAllMachine{}, Voters: []string{"a"}, Backup: bytes.NewReader(backup)}}
-	info, err := n.config.restoreBackup(func() error { return nil })
+	info, err := n.config.restoreBackup()
 	if err != nil {
 		return err
 	}

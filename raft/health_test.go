@@ -320,20 +320,3 @@ func TestRestoredNodesNameTheOneThatWasLeftOut(t *testing.T) {
 		require.Regexp(t, "restore this node|another group", d.nodes["c"].Status().NoLeaderReason)
 	})
 }
-
-func TestRestoreRefusesTheBackupOfAnotherGroup(t *testing.T) {
-	deploy(t, func(t *testing.T, d *deployment) {
-		m := raft.Membership{Voters: []string{"a"}}
-		node, err := d.hosts["a"].Start(raft.Config{Group: "lease", Storage: raft.NewMemoryStorage(), StateMachine: &recorder{}, Voters: m.Voters})
-		require.NoError(t, err)
-		var backup bytes.Buffer
-		require.NoError(t, errors.Join(node.Ready(d.ctx), node.Backup(d.ctx, &backup)))
-		old, found := bytes.CutSuffix(backup.Bytes(), []byte("\nparley raft group 1\nlease"))
-		require.True(t, found, "the format is frozen")
-
-		storage, id := raft.NewMemoryStorage(), raft.Identity{Group: "state", Node: "a"}
-		require.ErrorContains(t, raft.Restore(storage, id, m, bytes.NewReader(backup.Bytes())), `is of group "lease"`)
-		require.NoError(t, raft.Restore(storage, id, m, bytes.NewReader(old)), "a backup of release 2 has no name")
-		require.NoError(t, raft.Restore(raft.NewMemoryStorage(), raft.Identity{Group: "lease", Node: "a"}, m, &backup))
-	})
-}
