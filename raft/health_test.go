@@ -320,3 +320,18 @@ func TestRestoredNodesNameTheOneThatWasLeftOut(t *testing.T) {
 		require.Regexp(t, "restore this node|another group", d.nodes["c"].Status().NoLeaderReason)
 	})
 }
+
+func TestCanStopCountsTheLatestVoters(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		a := d.nodes["a"]
+		d.start(abc, "d")
+		require.NoError(t, a.AddLearner(d.ctx, "d"))
+		d.Partition(abc, []string{"d"}) // so that a check takes an election timeout
+
+		answer := make(chan error, 1)
+		go func() { answer <- d.hosts["b"].CanStop(d.ctx) }()
+		time.Sleep(raft.DefaultElection / 3)
+		require.NoError(t, a.Reconfigure(d.ctx, raft.Membership{Voters: []string{"a", "b"}, Learners: []string{"d"}}))
+		require.ErrorIs(t, <-answer, raft.ErrUnsafe)
+	})
+}
