@@ -486,3 +486,20 @@ func TestShortestIntervalAndSeedsOfAddresses(t *testing.T) {
 		waitFor(w.T(), join(w.T(), w.Join("b"), configure), gossip.Joined, "a")
 	})
 }
+
+func TestStartAfterLeaveNeedsNoClose(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t := w.T()
+		a, node := join(t, w.Join("a")), w.Join("b")
+		old := join(t, node)
+		require.NoError(t, old.Ready(t.Context()))
+		require.NoError(t, old.Leave(t.Context()))
+		b := join(t, node)
+		require.NoError(t, b.Ready(t.Context()))
+		require.NoError(t, old.Close())
+		time.Sleep(10 * time.Second)
+		require.Equal(t, []string{"a", "b"}, names(a))
+		_, err := gossip.Start(gossip.Config{Transport: node})
+		require.ErrorIs(t, err, gossip.ErrInvalid)
+	})
+}
