@@ -27,6 +27,7 @@ const (
 	quorumFile    = "quorum.db" // of bolt
 	backupFile    = "backup.db"
 	quorumFolder  = "quorum.pebble"
+	pebbleMark    = "QUORUM" // in quorumFolder, and the last file of its backup
 	backupArchive = "backup.tar"
 )
 
@@ -99,8 +100,8 @@ func chooseEngine(dir, wanted string, restored bool) (string, error) {
 		}
 	}
 	switch {
-	case len(found) == 0 && restored:
-		return "", fmt.Errorf("-restored needs the backup under the name %s, or unpacked into %s, in %s", quorumFile, quorumFolder, dir)
+	case restored && !hasBackup(dir):
+		return "", fmt.Errorf("-restored needs the backup under the name %s, or unpacked into %s, but in %s it is missing, empty or incomplete", quorumFile, quorumFolder, dir)
 	case len(found) == 0:
 		return cmp.Or(wanted, engineBolt), nil
 	case len(found) > 1:
@@ -109,6 +110,16 @@ func chooseEngine(dir, wanted string, restored bool) (string, error) {
 		return "", fmt.Errorf("%s has the data of -engine %s: to change the engine, start one node at a time with an empty -data", dir, found[0])
 	}
 	return found[0], nil
+}
+
+// hasBackup reports whether an engine would open data in dir. It begins a new database in an empty
+// file, and in a folder with an archive that was not unpacked.
+func hasBackup(dir string) bool {
+	if file, err := os.Stat(filepath.Join(dir, quorumFile)); !errors.Is(err, fs.ErrNotExist) {
+		return err != nil || file.Size() > 0 // the engine reports the error
+	}
+	_, err := os.Stat(filepath.Join(dir, quorumFolder, pebbleMark))
+	return !errors.Is(err, fs.ErrNotExist)
 }
 
 // engineName returns "memory" if d is nil.

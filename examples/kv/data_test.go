@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/fstest"
 
 	"github.com/stretchr/testify/require"
 )
@@ -39,8 +40,22 @@ func TestDataOfTheOtherModeIsRefused(t *testing.T) {
 }
 
 func TestRestoredNeedsTheFile(t *testing.T) {
-	_, err := serveOnce(t, t.TempDir(), "-restored")
-	require.ErrorContains(t, err, "needs the backup under the name quorum.db")
+	content := &fstest.MapFile{Data: []byte("backup")}
+	for mistake, files := range map[string]fstest.MapFS{
+		"nothing":           {},
+		"another name":      {backupFile: content},
+		"empty file":        {quorumFile: {}},
+		"empty folder":      {quorumFolder: {Mode: os.ModeDir}},
+		"not unpacked":      {quorumFolder + "/" + backupArchive: content},
+		"one folder deeper": {quorumFolder + "/a/" + pebbleMark: {}},
+	} {
+		dir := t.TempDir()
+		require.NoError(t, os.CopyFS(dir, files))
+		for range 2 { // the first attempt begins no database
+			_, err := serveOnce(t, dir, "-restored")
+			require.ErrorContains(t, err, "needs the backup under the name quorum.db", mistake)
+		}
+	}
 }
 
 func TestAFolderKeepsItsEngine(t *testing.T) {
