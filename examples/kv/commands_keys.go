@@ -128,8 +128,9 @@ func (c *commands) timeToLive(r *request, unit time.Duration) error {
 	case items[0].Expires == 0:
 		r.replyInteger(-1)
 	default:
-		left := time.UnixMilli(items[0].Expires).Sub(time.UnixMilli(r.now.UnixMilli()))
-		r.replyInteger(int64(left.Round(unit) / unit))
+		// A Duration would end at 292 years.
+		left, step := max(items[0].Expires-r.now.UnixMilli(), 0), unit.Milliseconds()
+		r.replyInteger(left/step + 2*(left%step)/step) // rounded
 	}
 	return nil
 }

@@ -242,6 +242,17 @@ func TestKeysExpire(t *testing.T) {
 	})
 }
 
+func TestTTLIsRoundedAndMayBeCenturies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newMemoryCommands()
+		for milliseconds, seconds := range map[string]string{"499": "0", "1499": "1", "1500": "2", "30000000000000": "30000000000"} {
+			require.Equal(t, "+OK\r\n", execute(t, c, "SET", "k", "1", "PX", milliseconds))
+			require.Equal(t, ":"+milliseconds+"\r\n", execute(t, c, "PTTL", "k"))
+			require.Equal(t, ":"+seconds+"\r\n", execute(t, c, "TTL", "k"))
+		}
+	})
+}
+
 // Every command gets exactly one reply, whatever its arguments are.
 func FuzzCommands(f *testing.F) {
 	f.Add("SET a 1 EX 10 NX GET", byte(' '))
