@@ -41,7 +41,7 @@ func (o *options) flagSet() *flag.FlagSet {
 	f.StringVar(&o.cert, "cert", "", "`file` with a client certificate")
 	f.StringVar(&o.key, "key", "", "`file` with the key of the client certificate")
 	f.StringVar(&o.serverName, "server-name", "", "`name` in the node's certificate, if the address has another one")
-	duration(&o.timeout, "timeout", "`time` limit (default 30s for a question, 10m for a change, 24h for a backup)")
+	duration(&o.timeout, "timeout", "`time` limit (default 30s for a question, 10m for a change, 24h for a file)")
 	duration(&o.wait, "wait", "ask again for this `time`, until the answer is good")
 	f.BoolVar(&o.json, "json", false, "print JSON")
 	f.BoolVar(&o.yes, "yes", false, "do not ask for a confirmation")

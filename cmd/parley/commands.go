@@ -65,6 +65,18 @@ var commands = []command{
 		details: "FILE appears only when it is complete and synced. With FILE -, the backup goes to standard output.",
 	},
 	{
+		name: "export", args: "FILE", flags: "part yes", remote: true, run: (*app).exportKeys,
+		summary: "save the keys of all nodes of a quorum store, for parley import",
+		details: "FILE appears only when it is complete and synced. With FILE -, the export goes to standard output.\n" +
+			"It is no snapshot, so stop the writes first.",
+	},
+	{
+		name: "import", args: "FILE", flags: "part yes", remote: true, run: (*app).importKeys,
+		summary: "write the keys of an export to a quorum store, which may have another N",
+		details: "It replaces the values of these keys, and leaves other keys. After a failure, also for a FILE that is\n" +
+			"damaged or cut short, some keys may be written. The command may be repeated.",
+	},
+	{
 		name: "lease list", args: "[PREFIX]", flags: "part", remote: true, run: (*app).listLeases,
 		summary: "show who holds which lease",
 	},

@@ -23,6 +23,8 @@ const (
 	PathPromote     = "v1/members/promote" // MemberRequest
 	PathForget      = "v1/members/forget"  // MemberRequest
 	PathBackup      = "v1/backup"          // BackupRequest
+	PathExport      = "v1/export"          // ExportRequest
+	PathImport      = "v1/import"          // an export, with the parameter part
 	PathRevoke      = "v1/leases/revoke"   // RevokeRequest
 	PathDeadLetters = "v1/queue/dead"      // QueueRequest
 	PathRedeliver   = "v1/queue/redeliver" // QueueRequest
@@ -31,6 +33,9 @@ const (
 	PathDeleteGroup = "v1/queue/delete-group"
 	PathDeleteTopic = "v1/queue/delete-topic"
 )
+
+// Binary is the Content-Type of backups and exports.
+const Binary = "application/octet-stream"
 
 // A Kind is a kind of part that requests can change.
 type Kind string
@@ -108,6 +113,11 @@ type MemberRequest struct {
 type BackupRequest struct {
 	Part  string `json:"part,omitempty"`
 	Stale bool   `json:"stale,omitempty"` // accept a backup that may lack acknowledged writes
+}
+
+// An ExportRequest asks for all keys of a quorum store, which are the body of the response.
+type ExportRequest struct {
+	Part string `json:"part,omitempty"`
 }
 
 // A RevokeRequest names the holder of a lease.

@@ -155,3 +155,21 @@ func TestQuorumSurvivesFullAndDamagedDisks(t *testing.T) {
 	require.Equal(t, "precious", c.call("a", http.MethodGet, "marked", ""))
 	c.requireKeys("b", 15)
 }
+
+// Change N.
+func TestQuorumMovesToAnotherN(t *testing.T) {
+	c := startFilled(t, "quorum", "d", "e", "f", "g")
+	c.start("-members d,e,f,g -replicas 4", "d", "e", "f", "g")
+	c.waitReady("d", "e", "f", "g")
+	c.call("d", http.MethodPut, "key-3", "replaced")
+	c.await(0, "Saved", "parley export keys.export -addr $a")
+	c.kill("a", "b", "c")
+
+	c.run(1, "(?s)to store on d, e, f.*add -yes", "parley import keys.export -addr $d")
+	c.await(1, "cut short", "head -c -1 keys.export > cut.export; parley import cut.export -yes -addr $d")
+	require.Equal(t, "replaced", c.call("e", http.MethodGet, "key-3", ""))
+	c.await(0, "Imported 15 keys", "parley import keys.export -yes -addr $d")
+	c.awaitKeys(15, "d", "e", "f", "g")
+	c.requireKeys("g", 15)
+	c.run(0, `(?s)action=v1/export .*user=token.*sent 15 keys.*action=v1/import .*user=token.*Imported 15`, "cat a.log d.log")
+}

@@ -39,6 +39,7 @@ type service struct {
 	name, admin     string
 	addresses       map[string]string
 	members         []string
+	replicas        int
 	restored, fixed bool
 }
 
@@ -47,6 +48,7 @@ func runService(kind string, args []string) error {
 	flags := flag.NewFlagSet(kind, flag.ExitOnError)
 	flags.StringVar(&s.name, "name", "", "")
 	flags.StringVar(&s.admin, "admin", "", "")
+	flags.IntVar(&s.replicas, "replicas", 0, "")
 	flags.BoolVar(&s.restored, "restored", false, "")
 	flags.BoolVar(&s.fixed, "fixed", false, "")
 	nodes, members := flags.String("nodes", "", ""), flags.String("members", "", "")
@@ -151,7 +153,7 @@ func (s service) runQuorum(context.Context) error {
 	for _, name := range s.members {
 		_ = members.Add(ring.Node{Name: name})
 	}
-	store, err := quorum.Start(quorum.Config{Transport: t, Ring: members, Storage: storage, Restored: s.restored, RepairInterval: 200 * time.Millisecond, Logger: slog.Default()})
+	store, err := quorum.Start(quorum.Config{Transport: t, Ring: members, Storage: storage, N: s.replicas, Restored: s.restored, RepairInterval: 200 * time.Millisecond, Logger: slog.Default()})
 	if err != nil {
 		return err
 	}
