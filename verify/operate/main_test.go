@@ -1,5 +1,5 @@
 // Package operate follows the runbooks in docs with real processes and the installed command parley, and
-// tests the page of package admin in a browser. The tests need Linux, prlimit and Chromium.
+// tests the page of package admin in a browser. The tests need Linux, prlimit, tar and Chromium.
 //
 //	go test ./operate
 //	go test ./operate -run Page -screenshots /tmp   # also saves pictures of the page
@@ -73,8 +73,9 @@ type cluster struct {
 
 // A node is a machine with a process of the service. Its data is in the folder with its name.
 type node struct {
-	name, peer, admin string // the name and two addresses
-	cmd               *exec.Cmd
+	name                 string
+	peer, admin, clients string // addresses; only kv uses the last one
+	cmd                  *exec.Cmd
 }
 
 // newCluster makes certificates for the nodes, and starts none of them.
@@ -84,9 +85,9 @@ func newCluster(t *testing.T, kind string, names ...string) *cluster {
 	for _, name := range names {
 		// Each node has an IP address of its own, so that nothing takes its ports while it is stopped.
 		host := fmt.Sprintf("127.%d.%d.%d:0", 1+os.Getpid()/256%250, os.Getpid()%256, machines.Add(1)%254+1)
-		first, second := must(net.Listen("tcp", host)), must(net.Listen("tcp", host))
-		c.nodes[name] = &node{name: name, peer: first.Addr().String(), admin: second.Addr().String()}
-		_, _ = first.Close(), second.Close()
+		first, second, third := must(net.Listen("tcp", host)), must(net.Listen("tcp", host)), must(net.Listen("tcp", host))
+		c.nodes[name] = &node{name: name, peer: first.Addr().String(), admin: second.Addr().String(), clients: third.Addr().String()}
+		_, _, _ = first.Close(), second.Close(), third.Close()
 	}
 	t.Cleanup(func() {
 		c.kill(names...)
@@ -118,7 +119,11 @@ func (c *cluster) start(flags string, names ...string) {
 	for _, name := range names {
 		n, log := c.nodes[name], must(os.OpenFile(c.path(name+".log"), os.O_WRONLY|os.O_CREATE|os.O_APPEND, 0o600))
 		n.cmd = exec.Command(must(os.Executable()), append(strings.Fields(flags), "-name", name, "-admin", n.admin, "-nodes", strings.Join(seeds, ","))...)
-		n.cmd.Dir, n.cmd.Env = c.dir, append(os.Environ(), serviceVariable+"="+c.kind)
+		n.cmd.Env = append(os.Environ(), serviceVariable+"="+c.kind)
+		if c.kind == "kv" {
+			n.cmd = kvCommand(n, flags, strings.Join(seeds, ","))
+		}
+		n.cmd.Dir = c.dir
 		// Through a pipe, so that a limit on the size of files does not affect the log.
 		n.cmd.Stderr = struct{ io.Writer }{log}
 		must(n.cmd.StdinPipe()) // the service ends with this process
@@ -190,6 +195,9 @@ func (c *cluster) waitReady(names ...string) {
 
 // request calls the service as one of its users would.
 func (c *cluster) request(name, method, path, body string) (string, error) {
+	if c.kind == "kv" {
+		return c.requestKV(name, method, path, body)
+	}
 	request := must(http.NewRequestWithContext(c.Context(), method, "http://"+c.nodes[name].admin+"/app/"+path, strings.NewReader(body)))
 	request.Close = true
 	response, err := http.DefaultClient.Do(request)

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
+	"go.etcd.io/bbolt"
 )
 
 // These tests follow docs/quorum-operations.md. The comments name its sections.
@@ -153,6 +154,55 @@ func TestQuorumSurvivesFullAndDamagedDisks(t *testing.T) {
 	c.awaitKeys(16, all...)
 	c.run(0, `"damaged":0,"healed":1`, "parley members -json -addr $a")
 	require.Equal(t, "precious", c.call("a", http.MethodGet, "marked", ""))
+	c.requireKeys("b", 15)
+}
+
+// inspectFile returns the saved state in the file of a stopped node, and where its root page lies.
+func (c *cluster) inspectFile(name string) (state string, pageSize, root int) {
+	db := must(bbolt.Open(c.path(name+"/quorum.db"), 0o600, &bbolt.Options{ReadOnly: true}))
+	defer db.Close()
+	require.NoError(c, db.View(func(tx *bbolt.Tx) error {
+		state, root = string(tx.Bucket([]byte("state")).Get([]byte("state"))), int(tx.Cursor().Bucket().Root())
+		return nil
+	}))
+	return state, db.Info().PageSize, root
+}
+
+// requireNoStart requires that a node ends at its start, with a pattern in its log.
+func (c *cluster) requireNoStart(name, pattern string) {
+	c.Helper()
+	c.run(0, "", "rm "+name+".log")
+	c.start(abc, name)
+	c.await(0, pattern, "cat "+name+".log")
+	c.await(4, "no connection", "parley status -addr $"+name)
+	c.kill(name)
+}
+
+// Repair damage: the rows in which the node does not start.
+func TestQuorumNodesThatDoNotStartAreRepaired(t *testing.T) {
+	c := startFilled(t, "quorum")
+	c.awaitKeys(15, "a", "b", "c")
+
+	// The saved state.
+	c.kill("a")
+	state, _, _ := c.inspectFile("a")
+	c.damage("a/quorum.db", state)
+	c.requireNoStart("a", "loading the state: .*quorum: corrupt.*Config.Restored")
+	c.start(abc+" -restored", "a")
+	c.waitReady("a")
+
+	// The root of the file, and a file that was cut short.
+	for _, damage := range []string{"dd if=/dev/zero of=b/quorum.db conv=notrunc count=1 bs=%d seek=%d", "truncate -s $((%d * %d)) b/quorum.db"} {
+		c.kill("b")
+		_, pageSize, root := c.inspectFile("b")
+		c.run(0, "", fmt.Sprintf(damage, pageSize, root))
+		c.requireNoStart("b", "quorum: corrupt")
+		c.run(0, "", "mv b $(mktemp -d damaged.XXXX)")
+		c.start(abc, "b")
+		c.waitReady("b")
+	}
+	c.awaitKeys(15, "a", "b")
+	c.kill("c")
 	c.requireKeys("b", 15)
 }
 

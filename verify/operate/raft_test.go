@@ -224,3 +224,16 @@ func TestRaftReplicasArePromoted(t *testing.T) {
 	c.await(0, "", "parley members add -learner a -addr $c")
 	c.requireKeys("a", 15)
 }
+
+// If a node is behind.
+func TestRaftSaysWhyANodeIsBehind(t *testing.T) {
+	c := startFilled(t, "raft")
+	c.run(0, "", "touch c.hang")
+	c.write("a", 15, 16)
+	for _, name := range []string{"a", "c"} {
+		c.await(3, `c is unhealthy.*entry \d+ has waited .* for the state machine`, "parley status -addr $"+name)
+	}
+	c.run(0, "", "rm c.hang")
+	c.run(0, "No problems", "parley status -wait 2m -addr $c")
+	c.requireKeys("c", 16)
+}

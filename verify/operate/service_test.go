@@ -84,13 +84,17 @@ func (s service) handler(app func(ctx context.Context, method, key string, body 
 	return mux
 }
 
-// values is a state machine whose commands are "key=value".
+// values is a state machine whose commands are "key=value". It hangs while the file hangFile exists.
 type values struct {
-	mu sync.Mutex
-	m  map[string]string
+	hangFile string
+	mu       sync.Mutex
+	m        map[string]string
 }
 
 func (v *values) Apply(commands []raft.Command) error {
+	for _, err := os.Stat(v.hangFile); err == nil; _, err = os.Stat(v.hangFile) {
+		<-time.After(interval)
+	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	for _, c := range commands {
@@ -114,7 +118,7 @@ func (v *values) Restore(r io.Reader) error {
 
 // runRaft has the groups "state" and "lease". One node holds the lease "compactor".
 func (s service) runRaft(ctx context.Context) error {
-	state := &values{m: map[string]string{}}
+	state := &values{hangFile: s.name + ".hang", m: map[string]string{}}
 	node, err := server.Start(server.Config{
 		Cluster: "test", Name: s.name, Listen: s.addresses[s.name], Seeds: slices.Collect(maps.Values(s.addresses)),
 		Voters: s.members, Dir: s.name, Certificates: "certs", Lease: lease.Config{TTL: 4 * time.Second},
