@@ -5,6 +5,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -105,9 +106,7 @@ func (s *server) keys(t *testing.T, pattern string) (keys []string) {
 	defer client.Close()
 	require.Eventually(t, func() bool {
 		scan := client.Scan(t.Context(), 0, pattern, 7).Iterator()
-		for keys = nil; scan.Next(t.Context()); {
-			keys = append(keys, scan.Val())
-		}
+		keys = slices.Collect(scan.Vals(t.Context()))
 		return scan.Err() == nil
 	}, waitTimeout, 5*time.Millisecond, "SCAN always fails on server %s", s.name)
 	return keys
