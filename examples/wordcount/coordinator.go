@@ -38,10 +38,8 @@ func (c *coordinator) next(_ context.Context, _ string, finished []byte) ([]byte
 		close(c.done)
 		return nil, nil
 	}
-	i := slices.IndexFunc(c.unfinished, func(task int) bool { return task < mapTasks })
-	if i < 0 { // all map tasks are done, so the reduce tasks have their input
-		i = 0
-	}
+	// Reduce tasks begin when no map task is left, because only then they have their input.
+	i := max(slices.IndexFunc(c.unfinished, func(task int) bool { return task < mapTasks }), 0)
 	task := c.unfinished[i]
 	c.unfinished = append(slices.Delete(c.unfinished, i, i+1), task)
 	c.assigned++
