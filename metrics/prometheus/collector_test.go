@@ -177,13 +177,13 @@ func TestAddErrors(t *testing.T) {
 
 // Names from the network can have any bytes.
 func TestInvalidText(t *testing.T) {
-	b, err := lb.New(lb.Config{}, lb.Backend{Name: "\xff\"\n"})
+	b, err := lb.New(lb.Config{}, lb.Backend{Name: "\xff\n\""})
 	require.NoError(t, err)
 	c := metrics.New()
 	require.NoError(t, c.Add("\xff", b))
 	c.Storage("\xff", raft.NewMemoryStorage())
 	c.Proposer("\xff", nil)
-	require.Contains(t, text(t, c), `backend="�ff\"\n"`)
+	require.Contains(t, text(t, c), `backend="�ff\n\""`)
 }
 
 func TestRemoveAlsoRemovesLatencies(t *testing.T) {
