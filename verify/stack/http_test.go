@@ -48,9 +48,11 @@ func startProxy(t *testing.T, s *service, config lb.Config, policy retry.Policy)
 	listener := bufconn.Listen(bufferSize)
 	go server.Serve(listener)
 	t.Cleanup(func() { server.Close() })
+	// Each call gets its own connection to the proxy. A bufconn sets an expired deadline from another
+	// goroutine. If that is late, net/http cancels all further requests on the connection.
 	return httpClient(&http.Transport{
-		MaxIdleConnsPerHost: 200,
-		DialContext:         func(ctx context.Context, _, _ string) (net.Conn, error) { return listener.DialContext(ctx) },
+		DisableKeepAlives: true,
+		DialContext:       func(ctx context.Context, _, _ string) (net.Conn, error) { return listener.DialContext(ctx) },
 	})
 }
 
