@@ -18,6 +18,11 @@ func (v Version) normalized() Version {
 	return v
 }
 
+func (e QuorumError) withDeprecatedFields() *QuorumError {
+	e.Wanted, e.Of = e.Need, e.Nodes
+	return &e
+}
+
 func (p PeerStatus) withDeprecatedFields() PeerStatus {
 	p.Met = p.KnowsIncarnation
 	return p

@@ -162,5 +162,5 @@ func (t *tally) quorumError(c count, cause error) *QuorumError {
 			errs[i] = errNoAnswer
 		}
 	}
-	return &QuorumError{Need: c.need, Nodes: c.owners, Answered: c.have, Failed: nodeErrors(t.Owners, errs), Cause: cause}
+	return QuorumError{Need: c.need, Nodes: c.owners, Answered: c.have, Failed: nodeErrors(t.Owners, errs), Cause: cause}.withDeprecatedFields()
 }
