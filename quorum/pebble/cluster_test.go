@@ -140,10 +140,10 @@ func TestANodeRecoversIfItsLogWasDeleted(t *testing.T) {
 		removeFiles(t, dir, "*.log")
 		require.NoError(t, mustOpen(t, dir).Close()) // the loss is remembered
 	})
-	after := c.stores["a"].Status().Incarnation
-	require.NotEqual(t, before, after)
+	require.NotEqual(t, before, c.stores["a"].Status().Incarnation)
 	c.waitUntilEqual("abc")
 	require.Equal(t, 10, c.records("a"))
+	after := c.stores["a"].Status().Incarnation // the report of a peer may have begun another one
 	c.restart("a", func(string) {})
 	require.Equal(t, after, c.stores["a"].Status().Incarnation)
 }
