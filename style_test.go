@@ -21,7 +21,7 @@ const (
 )
 
 func TestFilesAndFunctionsAreShort(t *testing.T) {
-	for _, f := range sources(t, ".") {
+	for _, f := range librarySources(t) {
 		if lines := f.line(f.syntax.FileEnd); lines > maxFileLines {
 			t.Errorf("%s has %d lines, at most %d are allowed: split it, one idea per file", f.path, lines, maxFileLines)
 		}
@@ -41,7 +41,7 @@ func TestFilesAndFunctionsAreShort(t *testing.T) {
 }
 
 func TestExportedNamesAreDocumented(t *testing.T) {
-	for _, f := range sources(t, ".") {
+	for _, f := range librarySources(t) {
 		if f.test || f.syntax.Name.Name == "main" {
 			continue
 		}
@@ -147,7 +147,7 @@ func identOf(sel *ast.SelectorExpr, ok bool) (string, bool) {
 // The only package variables are errors, constant tables, pools, and assertions. Settings
 // belong in a Config.
 func TestPackageVariablesAreConstant(t *testing.T) {
-	for _, f := range sources(t, ".") {
+	for _, f := range librarySources(t) {
 		if f.test {
 			continue
 		}
@@ -200,7 +200,7 @@ func TestPackagesHaveExamplesAndLeakChecks(t *testing.T) {
 		leaks bool
 	}
 	all := map[string]*pkg{}
-	for _, f := range sources(t, ".") {
+	for _, f := range librarySources(t) {
 		dir := filepath.Dir(f.path)
 		if dir == "." || filepath.Base(f.path) == "deprecated.go" { // Examples show only what to use
 			continue
@@ -282,6 +282,17 @@ func (f source) at(n ast.Node) string { return f.fset.Position(n.Pos()).String()
 // in reports whether the file imports a package.
 func (f source) in(path string) bool {
 	return slices.ContainsFunc(f.syntax.Imports, func(i *ast.ImportSpec) bool { return i.Path.Value == `"`+path+`"` })
+}
+
+var parsedLibrary []source
+
+// librarySources parses the library only once. Tests that run before a simulation must not use it,
+// because the simulator collects garbage, which is slow while the result is in memory.
+func librarySources(t *testing.T) []source {
+	if parsedLibrary == nil {
+		parsedLibrary = sources(t, ".")
+	}
+	return parsedLibrary
 }
 
 // sources parses the Go files of the module at root, without those of nested modules.

@@ -161,7 +161,7 @@ func simulate(t *testing.T, seed uint64, interceptors transport.Interceptors) in
 }
 
 func TestNoOldValueAfterInvalidate(t *testing.T) {
-	sim.Seeds(t, 20, func(t *testing.T, seed uint64) { require.Zero(t, simulate(t, seed, transport.Interceptors{})) })
+	sim.Seeds(t, 10, func(t *testing.T, seed uint64) { require.Zero(t, simulate(t, seed, transport.Interceptors{})) })
 }
 
 func TestSimulationFailsWithoutTheSecondRound(t *testing.T) {

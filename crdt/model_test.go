@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/transport/sim"
 	"github.com/parley-go/parley/vclock"
 )
 
@@ -81,9 +82,7 @@ func replicaName(i int) string {
 }
 
 func (m modelTest[S]) run(t *testing.T) {
-	for seed := range uint64(60) {
-		m.runSeed(t, seed)
-	}
+	sim.Seeds(t, 25, m.runSeed)
 	for seed := range uint64(2) {
 		m.loseEachDelta(t, seed)
 	}

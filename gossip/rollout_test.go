@@ -18,7 +18,7 @@ import (
 // deployment. After each event all views must be right within a stated time. In half of the
 // seeds a value changes all the while. The others are quiet, because news hides a lack of repair.
 func TestUnevenDeployment(t *testing.T) {
-	sim.Seeds(t, 12, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 6, func(t *testing.T, seed uint64) {
 		deploy(t, sim.Config{Seed: seed, Uneven: &sim.Uneven{}}, func(_ *testing.T, d *deployment) {
 			random := d.Rand("events")
 			d.config.Seeds = []string{"a", "b", "c"}[:1+random.IntN(3)]

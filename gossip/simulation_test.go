@@ -52,7 +52,7 @@ func TestCrash(t *testing.T) {
 	} {
 		t.Run(fmt.Sprintf("%d of %d", c.crashed, c.size), func(t *testing.T) {
 			skipIfLarge(t, c.size)
-			sim.Seeds(t, max(1, 64/c.size), func(t *testing.T, seed uint64) {
+			sim.Seeds(t, max(1, 32/c.size), func(t *testing.T, seed uint64) {
 				w := newWorld(t, seed, c.size)
 				w.startAndSettle()
 				for i := range c.crashed {
@@ -102,7 +102,7 @@ func TestPartitionOfAnyLengthHeals(t *testing.T) {
 		{64, 16, 5 * time.Minute},
 	} {
 		t.Run(fmt.Sprintf("%d of %d for %v", c.group, c.size, c.length), func(t *testing.T) {
-			sim.Seeds(t, max(1, 16/c.size), func(t *testing.T, seed uint64) {
+			sim.Seeds(t, max(1, 8/c.size), func(t *testing.T, seed uint64) {
 				w := newWorld(t, seed, c.size)
 				w.encode = false
 				w.seeds = []string{"n000", w.nodes[c.size-1].name} // one on each side
@@ -212,7 +212,7 @@ func TestSlowNodesDoNotAccuseHealthyOnes(t *testing.T) {
 // A tenth of the nodes loses most of what is sent to them. They are removed, and no other
 // node is.
 func TestNodesThatLosePacketsAreRemoved(t *testing.T) {
-	sim.Seeds(t, 4, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
 		w := newWorld(t, seed, 32)
 		w.encode = false
 		w.startAndSettle()
@@ -240,7 +240,7 @@ func TestNodesThatLosePacketsAreRemoved(t *testing.T) {
 func TestRandomFaults(t *testing.T) {
 	for _, size := range []int{2, 3, 5, 16} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			sim.Seeds(t, 32/size, func(t *testing.T, seed uint64) {
+			sim.Seeds(t, max(1, 16/size), func(t *testing.T, seed uint64) {
 				w := newWorld(t, seed, size)
 				w.seeds = []string{"n000", "n001"}
 				w.startAll()

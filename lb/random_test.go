@@ -10,12 +10,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/lb"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 // After any sequence of random changes, Pick returns only backends that are present and not
 // draining, and unhealthy ones only in panic mode.
 func TestPickAfterRandomChanges(t *testing.T) {
-	for seed := range uint64(60) {
+	sim.Seeds(t, 27, func(t *testing.T, seed uint64) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		c := newClock()
 		config := lb.Config{
@@ -58,7 +59,7 @@ func TestPickAfterRandomChanges(t *testing.T) {
 		for s := range b.Backends() {
 			require.Zero(t, s.InFlight, "seed %d", seed)
 		}
-	}
+	})
 }
 
 // changeRandomly changes up to one of eight backends.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"runtime/debug"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -18,7 +19,10 @@ import (
 	"github.com/parley-go/parley/transport/mem"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the heap is small, so the default would collect all the time
+	goleak.VerifyTestMain(m)
+}
 
 // A cluster is a number of stores on an in-process network. Tests use it in a synctest
 // bubble.

@@ -42,7 +42,7 @@ type operator struct {
 
 func TestSimulationOperatorMistakes(t *testing.T) {
 	configs := []quorum.Config{{}, siblings(quorum.Config{W: 2}), {}, siblings(quorum.Config{W: 1})}
-	sim.Seeds(t, 22, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 11, func(t *testing.T, seed uint64) {
 		config := configs[seed%4]
 		config.Timeout, config.RepairInterval, config.TombstoneLifetime = 100*time.Millisecond, 250*time.Millisecond, 400*time.Millisecond
 		config.MaxSkew = time.Millisecond

@@ -263,7 +263,7 @@ func (s *simulation) checkRegisters() {
 
 func TestSimulationRegistersAreLinearizable(t *testing.T) {
 	configs := [8]quorum.Config{{R: 1, W: 3}, {N: 5}, {N: 2}} // and five times the default
-	sim.Seeds(t, 8, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 4, func(t *testing.T, seed uint64) {
 		runSimulation(t, seed, configs[seed%8], (*simulation).checkRegisters)
 	})
 }

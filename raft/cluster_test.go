@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"runtime"
+	"runtime/debug"
 	"sync"
 	"testing"
 
@@ -15,7 +16,10 @@ import (
 	"github.com/parley-go/parley/transport/mem"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the heap is small, so the default would collect all the time
+	goleak.VerifyTestMain(m)
+}
 
 // A recorder is the state machine of most tests. It records all commands, and returns the
 // number of commands before.

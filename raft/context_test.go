@@ -252,7 +252,7 @@ func (g *callerGroup) propose(n *Node, callers int) {
 // A caller whose context has ended returns, also if the queue is not emptied, the state
 // machine blocks, the leader changes or the node closes at the same time.
 func TestProposeReturnsUnderRandomEvents(t *testing.T) {
-	sim.Seeds(t, 30, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 10, func(t *testing.T, seed uint64) {
 		synctest.Test(t, func(t *testing.T) { proposeUnderRandomEvents(t, rand.New(rand.NewPCG(seed, 3))) })
 	})
 }

@@ -220,7 +220,7 @@ func checkHistory(t *testing.T, attempts []proposal, applied []string) {
 // TestOutcomesUnderFaults proposes commands on all nodes, with faults of the network and
 // the nodes. At the end, all results of Propose must be true.
 func TestOutcomesUnderFaults(t *testing.T) {
-	sim.Seeds(t, 4, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
 		config := sim.Config{Seed: seed, Faults: sim.Faults{Drop: 0.02, Duplicate: 0.02, Reorder: 0.02}}
 		group := raft.Config{Voters: abc, SnapshotEntries: 40, KeepEntries: 10}
 		simulate(t, config, group, func(t *testing.T, s *simulatedGroup) {

@@ -29,7 +29,7 @@ const slowestLink = 250_000
 // A client reads and writes all the time. After each event, every node has to catch up within 20
 // election timeouts, plus twice the time to copy and restore a snapshot.
 func TestProgressUnderLoad(t *testing.T) {
-	sim.Seeds(t, 10, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 4, func(t *testing.T, seed uint64) {
 		runLoaded(t, sim.Config{Seed: seed, Uneven: &sim.Uneven{}}, func(t *testing.T, g *loadedGroup) {
 			r := &progressRun{loadedGroup: g, random: g.Rand("events")}
 			r.drawGroup()

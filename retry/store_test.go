@@ -21,7 +21,10 @@ func TestStores(t *testing.T) {
 		"memory":  retry.NewMemoryStore(1000, 64<<20),
 		"example": &table{rows: map[string]row{}},
 	} {
-		t.Run(name, func(t *testing.T) { retrytest.TestStore(t, store) })
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			retrytest.TestStore(t, store)
+		})
 	}
 }
 

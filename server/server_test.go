@@ -46,7 +46,9 @@ func start(t *testing.T, config server.Config) *server.Server {
 }
 
 func startAlone(t *testing.T, args ...string) *server.Server {
-	return start(t, configure(t, append(args, "-name", "a", "-voters", "a", "-plaintext")...))
+	config := configure(t, append(args, "-name", "a", "-voters", "a", "-plaintext")...)
+	config.Raft.Heartbeat, config.Raft.Election = 20*time.Millisecond, 100*time.Millisecond
+	return start(t, config)
 }
 
 func certificates(t *testing.T, names ...string) string {

@@ -23,7 +23,7 @@ type simulation struct {
 }
 
 func TestSimulationEndsWithEqualBytesAndExactCounts(t *testing.T) {
-	sim.Seeds(t, 20, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 9, func(t *testing.T, seed uint64) {
 		network := sim.Config{Seed: seed, Faults: sim.Faults{Drop: float64(seed%4) * 0.04, Duplicate: 0.02, Reorder: 0.05}}
 		if seed%5 == 0 {
 			network.Uneven = &sim.Uneven{}

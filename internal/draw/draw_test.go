@@ -40,8 +40,9 @@ func TestFloatIsUniform(t *testing.T) {
 	var sum, squares float64
 	for i := range uint64(n) {
 		f := Float(At(42, i))
-		require.GreaterOrEqual(t, f, 0.0)
-		require.Less(t, f, 1.0)
+		if f < 0 || f >= 1 {
+			t.Fatalf("number %d is %v", i, f)
+		}
 		sum += f
 		squares += f * f
 	}

@@ -1,9 +1,13 @@
 package lease
 
 import (
+	"runtime/debug"
 	"testing"
 
 	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(400) // the heap is small, so the default would collect all the time
+	goleak.VerifyTestMain(m)
+}

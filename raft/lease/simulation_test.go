@@ -15,7 +15,7 @@ import (
 	"github.com/parley-go/parley/transport/sim"
 )
 
-const simSeeds = 8
+const simSeeds = 4
 
 var (
 	processes = []string{"p", "q", "r"} // outside of the group

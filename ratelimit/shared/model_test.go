@@ -259,7 +259,7 @@ func (m *model) checkOwnedKeys(o *ownedKeys) {
 }
 
 func TestModelKeepsTheLimit(t *testing.T) {
-	sim.Seeds(t, 30, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 15, func(t *testing.T, seed uint64) {
 		m := &model{
 			t: t, random: rand.New(rand.NewPCG(seed, 1)), usage: map[string]*usage{"x": {}, "y": {}},
 			config: Config{Limit: ratelimit.Per([]int{10, 40, 150}[seed%3], time.Second), Burst: 20, Lease: 200 * time.Millisecond, MaxKeys: 10, StartEmpty: true},

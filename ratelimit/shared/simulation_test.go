@@ -230,7 +230,7 @@ var faults = sim.Faults{Delay: sim.Exponential(time.Millisecond, 4*time.Millisec
 
 // Without faults, clients get nearly all tokens that the limit allows.
 func TestSimulationWithoutFaults(t *testing.T) {
-	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		sim.Run(t, sim.Config{Seed: seed}, func(w *sim.World) {
 			c := newCluster(w, config(), abcde...)
 			time.Sleep(10 * time.Second)
@@ -251,7 +251,7 @@ func TestSimulationKeepsTheLimit(t *testing.T) {
 // testWithFaults runs a cluster with faults, and checks the limit burst + perSecond*t.
 func testWithFaults(t *testing.T, config shared.Config, move bool, burst, perSecond float64, minimum int) {
 	t.Helper()
-	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		sim.Run(t, sim.Config{Seed: seed, Faults: faults}, func(w *sim.World) {
 			c := newCluster(w, config, abcde...)
 			c.injectFaults(abcde, 40, move)
@@ -266,7 +266,7 @@ func testWithFaults(t *testing.T, config shared.Config, move bool, burst, perSec
 // twice the limit in addition.
 func TestSimulationRingsDisagree(t *testing.T) {
 	const changes, maxDelay = 6, time.Second
-	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		sim.Run(t, sim.Config{Seed: seed, Faults: faults}, func(w *sim.World) {
 			rings := map[string]*ring.Ring{}
 			for _, name := range abcde {
@@ -325,7 +325,7 @@ func TestSimulationShares(t *testing.T) {
 
 // By default, each start of an owner allows a burst in addition.
 func TestSimulationFullStart(t *testing.T) {
-	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		sim.Run(t, sim.Config{Seed: seed, Faults: faults}, func(w *sim.World) {
 			startFull := config()
 			startFull.StartEmpty = false

@@ -132,6 +132,8 @@ func TestFailing(t *testing.T) {
 }
 
 func TestFailureReport(t *testing.T) {
+	var cases sync.WaitGroup // some wait for seconds, and t.Parallel would run only a few at a time
+	defer cases.Wait()
 	for name, want := range map[string][]string{
 		"assertion": {
 			"--- FAIL: TestFailing/seed=3",
@@ -165,12 +167,13 @@ func TestFailureReport(t *testing.T) {
 		"no seeds":     {"Seeds was called with n = 0: must be at least 1"},
 		"config":       {"sim: invalid: Config.Queue is -1"},
 	} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			out := fail(t, name)
-			for _, text := range want {
-				require.Contains(t, out, text)
-			}
+		cases.Go(func() {
+			t.Run(name, func(t *testing.T) {
+				out := fail(t, name)
+				for _, text := range want {
+					require.Contains(t, out, text)
+				}
+			})
 		})
 	}
 }
