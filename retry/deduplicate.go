@@ -75,12 +75,13 @@ type DeduplicateConfig struct {
 	// to the result. Scope must be safe for concurrent use.
 	//
 	// By default, the Authorization header names the client. A repeated request gets status 422
-	// if it differs in a header field whose name contains account, client-id, email, tenant or
-	// user, other than User-Agent and Sec-Fetch-User. Further credentials are the TLS certificate
-	// and the fields whose names contain auth, cert, cookie, jwt, key, secret, session or token.
-	// If they differ, a request without Authorization gets status 422, and one with it gets the
-	// response without Set-Cookie. Set Scope if anything else identifies your users, if they share
-	// an Authorization header, or if their credentials can change between two attempts.
+	// if it differs in a header field or cookie whose name contains account, api-key, apikey,
+	// client-id, email, session, tenant or user, other than User-Agent and Sec-Fetch-User. So it
+	// does for the usual login cookies, such as sid, PHPSESSID and auth_token. Further credentials
+	// are the TLS certificate, all other cookies, and the fields whose names contain auth, cert,
+	// jwt, key, secret or token. If they differ, a request without Authorization gets status 422,
+	// and one with it gets the response without Set-Cookie. Set Scope if anything else identifies
+	// your users, or if their credentials can change between two attempts.
 	Scope func(r *http.Request) string
 	// Keep reports whether a response with this status is kept. If not, a repeated
 	// request runs the handler again. It must be safe for concurrent use. Default:

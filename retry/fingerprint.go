@@ -65,15 +65,15 @@ func (f *fingerprint) setCredentials(r *http.Request, key string) {
 			user.addValues(name, values)
 		}
 	}
+	user.addValues("Cookie", slices.DeleteFunc(sortedCookies(r), func(cookie string) bool { return !isLoginCookie(cookie) }))
 	f.Client, f.Session = hash([]byte(key), user.hash()), hashCredentials(r, key)
 }
 
 func hashCredentials(r *http.Request, key string) []byte {
 	var credentials form
 	for name, values := range r.Header {
-		if name == "Cookie" { // clients may reorder cookies, and split them over several fields
-			values = strings.Split(strings.ReplaceAll(strings.Join(values, ";"), "; ", ";"), ";")
-			slices.Sort(values)
+		if name == "Cookie" {
+			values = sortedCookies(r)
 		}
 		if isCredential(name) {
 			credentials.addValues(name, values)
@@ -86,12 +86,27 @@ func hashCredentials(r *http.Request, key string) []byte {
 	return hash([]byte(key), certificate, credentials.hash())
 }
 
+// sortedCookies returns the cookies as name=value. Clients may reorder them, and split them over
+// several fields.
+func sortedCookies(r *http.Request) []string {
+	cookies := strings.Split(strings.ReplaceAll(strings.Join(r.Header["Cookie"], ";"), "; ", ";"), ";")
+	slices.Sort(cookies)
+	return cookies
+}
+
+// isLoginCookie leaves out the cookies of load balancers, of statistics and against forgery, which
+// change between the attempts of one user.
+func isLoginCookie(cookie string) bool {
+	name, _, _ := strings.Cut(cookie, "=")
+	return !hasWord(name, "csrf", "xsrf") && (namesUser(name) || hasWord(name, "aspnetcore.cookies", "auth", "identity", "jwt", "logged", "login", "sess", "sid", "token", "uid"))
+}
+
 func namesUser(name string) bool {
-	return hasWord(name, "account", "client-id", "email", "tenant", "user")
+	return hasWord(name, "account", "api-key", "apikey", "client-id", "email", "session", "tenant", "user")
 }
 
 func isCredential(name string) bool {
-	return namesUser(name) || hasWord(name, "auth", "cert", "cookie", "jwt", "key", "secret", "session", "token")
+	return namesUser(name) || hasWord(name, "auth", "cert", "cookie", "jwt", "key", "secret", "token")
 }
 
 // hasWord reports whether the name of a header field contains one of the words. It ignores

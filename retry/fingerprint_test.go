@@ -114,12 +114,21 @@ func TestUsersBehindOneAuthorization(t *testing.T) {
 	s := &shop{serve: func(w http.ResponseWriter, _ *http.Request) { w.Header().Set("Set-Cookie", "session=renewed") }}
 	d := deduplicate(t, s, retry.DeduplicateConfig{})
 
-	post(t.Context(), d, "k1", "tea", gateway, "X-Forwarded-User: alice")
-	require.Equal(t, 422, post(t.Context(), d, "k1", "tea", gateway, "X-Forwarded-User: bob").Code)
-	require.Equal(t, 200, post(t.Context(), d, "k1", "tea", gateway, "X-Forwarded-User: alice").Code)
+	logins := []string{
+		"X-Forwarded-User: ", "X-Api-Key: ", "X-Session-Id: ", "Cookie: session=", "Cookie: theme=dark; PHPSESSID=",
+		"Cookie: connect.sid=", "Cookie: __Host-auth_token=", "Cookie: uid=", "Cookie: .AspNetCore.Cookies=",
+	}
+	for i, login := range logins {
+		key := fmt.Sprint("key", i)
+		post(t.Context(), d, key, "tea", gateway, login+"alice")
+		require.Equal(t, 422, post(t.Context(), d, key, "tea", gateway, login+"bob").Code, login)
+		require.Equal(t, 422, post(t.Context(), d, key, "tea", gateway).Code, login)
+		require.NotEmpty(t, post(t.Context(), d, key, "tea", gateway, login+"alice").Header()["Set-Cookie"], login)
+	}
 
-	post(t.Context(), d, "k2", "tea", gateway, "Cookie: session=alice")
-	require.Empty(t, post(t.Context(), d, "k2", "tea", gateway, "Cookie: session=bob").Header()["Set-Cookie"])
-	require.NotEmpty(t, post(t.Context(), d, "k2", "tea", gateway, "Cookie: session=alice").Header()["Set-Cookie"])
-	require.Equal(t, int64(2), s.orders.Load())
+	post(t.Context(), d, "k", "tea", gateway, "Cookie: session=alice; AWSALB=1; XSRF-TOKEN=1")
+	again := post(t.Context(), d, "k", "tea", gateway, "Cookie: _ga=1; XSRF-TOKEN=2; AWSALB=2", "Cookie: session=alice")
+	require.Equal(t, 200, again.Code)
+	require.Empty(t, again.Header()["Set-Cookie"])
+	require.Equal(t, int64(len(logins)+1), s.orders.Load())
 }

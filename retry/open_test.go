@@ -112,6 +112,9 @@ func TestResultMayChangeDuringTheCall(t *testing.T) {
 	var writer sync.WaitGroup
 	writer.Go(func() { shared.Size, shared.Body = 1, &closer{} })
 	require.True(t, lifetimeOf(t, shared).outlivesCall)
+	job := &struct{ Err error }{}
+	writer.Go(func() { job.Err = errDown })
+	require.False(t, lifetimeOf(t, job).outlivesCall)
 	writer.Wait()
 }
 

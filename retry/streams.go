@@ -75,7 +75,7 @@ func usesContext(v reflect.Value) bool {
 		if v.CanAddr() && !field.CanInterface() && holdsStream(field.Type()) {
 			return true // other goroutines may be writing it
 		}
-		if isInterface(field.Type()) && !holdsStream(field.Type()) && field.CanInterface() {
+		if isInterface(field.Type()) && !holdsStream(field.Type()) && field.CanInterface() && field.Type() != reflect.TypeFor[error]() {
 			field = field.Elem()
 		}
 		if field.IsValid() && holdsStream(field.Type()) && !isNil(field) {
