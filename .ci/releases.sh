@@ -83,6 +83,10 @@ step_data() {
 		done
 		echo "ok $count kinds of data of $release"
 	done
+	for kind in $("$work/checkout/storeddata" list | grep -vxFf "$work/kinds"); do
+		opens_whole checkout "$kind" || { echo "the new kind $kind does not open whole"; return 1; }
+		echo "ok the new kind $kind"
+	done
 }
 
 # opens_whole RELEASE KIND
