@@ -90,6 +90,7 @@ func writeQuorum(m sink, status quorum.Status, s quorum.Stats) {
 	m.counter("quorum_repair_bytes_total", "Bytes of the requests and replies of comparisons.", s.RepairBytes)
 	m.gauge("quorum_keys", "Keys with a value on this node.", float64(s.Keys))
 	m.gauge("quorum_tombstones", "Deleted keys that this node still remembers.", float64(s.Tombstones))
+	m.counter("quorum_removed_expired_total", "Values removed after their deadline.", s.ExpiredRemoved)
 	m.counter("quorum_removed_tombstones_total", "Tombstones removed after their lifetime.", s.TombstonesRemoved)
 	m.gauge("quorum_damaged_records", "Records that this node cannot read.", float64(s.Damaged))
 	m.counter("quorum_healed_records_total", "Damaged records that were replaced.", s.Healed)
