@@ -42,7 +42,7 @@ type operator struct {
 
 func TestSimulationOperatorMistakes(t *testing.T) {
 	configs := []quorum.Config{{}, siblings(quorum.Config{W: 2}), {}, siblings(quorum.Config{W: 1})}
-	sim.Seeds(t, 11, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 12, func(t *testing.T, seed uint64) {
 		config := configs[seed%4]
 		config.Timeout, config.RepairInterval, config.TombstoneLifetime = 100*time.Millisecond, 250*time.Millisecond, 400*time.Millisecond
 		config.MaxSkew = time.Millisecond
@@ -54,7 +54,7 @@ func TestSimulationOperatorMistakes(t *testing.T) {
 				world: newWorld(w, config, members...), ledger: newLedger(w.T(), config.Service != ""),
 				random: random, backups: map[string][]*quorum.Memory{}, intact: true,
 			}
-			o.changing = o.check
+			o.changing, o.indexed = o.check, [][]string{nil, {"a", "d"}, strings.Split("abcde", "")}[seed%3]
 			o.startAll(members)
 			o.ready(members...)
 			o.run()

@@ -37,6 +37,8 @@ type world struct {
 	skew   func(name string) time.Duration               // of the clock of a node
 	wrap   func(transport.Transport) transport.Transport // if set, for every node that starts
 
+	indexed []string // the nodes whose Storage keeps its own index
+
 	failing sync.Map // by node: the names of the methods of its Storage that fail
 	faults  sync.Map // by *quorum.Memory: its *diskFaults
 
@@ -140,6 +142,9 @@ func (c *world) start(tr *sim.Transport) *quorum.Store {
 		disk.changing = func(key string, r quorum.Record) { c.changing(name, memory, key, r) }
 	}
 	config.Transport, config.Ring, config.Storage = tr, c.ring, disk
+	if slices.Contains(c.indexed, name) {
+		config.Storage = quorum.WithIndex(disk, memory)
+	}
 	if c.wrap != nil {
 		config.Transport = c.wrap(tr)
 	}
