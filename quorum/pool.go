@@ -1,0 +1,58 @@
+package quorum
+
+import (
+	"context"
+	"runtime"
+	"sync"
+	"sync/atomic"
+)
+
+// maxIdleGoroutines bounds the stacks that a node keeps after a burst, to about 2 MiB.
+const maxIdleGoroutines = 128
+
+// A pool runs the calls of a Transport or a Storage on goroutines that it uses again, because a
+// new goroutine needs about as long to grow its stack as for the call. It is safe for concurrent use.
+type pool struct {
+	ctx     context.Context // ends the idle goroutines
+	running *sync.WaitGroup
+	calls   chan func() // idle goroutines receive from it
+	maxIdle int
+	idle    atomic.Int32
+}
+
+// start runs f on another goroutine, and does not wait for one to become free.
+func (p *pool) start(f func()) {
+	select {
+	case p.calls <- f:
+	default:
+		p.running.Go(func() {
+			growStack()
+			for ; f != nil; f = p.next() {
+				f()
+			}
+		})
+	}
+}
+
+// next waits for a call. It returns nil if the goroutine has to end.
+func (p *pool) next() func() {
+	defer p.idle.Add(-1)
+	if int(p.idle.Add(1)) > p.maxIdle {
+		return nil
+	}
+	select {
+	case f := <-p.calls:
+		return f
+	case <-p.ctx.Done():
+		return nil
+	}
+}
+
+// growStack grows the stack in one step. Otherwise it grows several times, and the runtime adjusts
+// all its frames each time.
+//
+//go:noinline
+func growStack() {
+	var frame [9 << 10]byte
+	runtime.KeepAlive(&frame)
+}
