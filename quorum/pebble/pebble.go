@@ -125,7 +125,9 @@ func ascendValues(db *pebble.DB, lower, upper []byte, visit func(key, value []by
 func (s *Storage) Get(key string) (r quorum.Record, err error) {
 	err = s.use(func() (err error) {
 		r, err = s.recent.get(key, func() (r quorum.Record, err error) {
-			err = readValue(s.db, recordKey(key), r.UnmarshalBinary)
+			if s.sums.mayHave(key) {
+				err = readValue(s.db, recordKey(key), r.UnmarshalBinary)
+			}
 			return r, err
 		})
 		return err

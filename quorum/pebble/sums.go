@@ -7,6 +7,7 @@ import (
 
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/quorum/internal/hashtree"
+	"github.com/parley-go/parley/ring"
 )
 
 // A bucket is the hashes with the same first 16 bits.
@@ -27,6 +28,7 @@ type sums struct {
 	totals   hashtree.Totals
 	byBucket [buckets]uint64
 	byGroup  [buckets / groupSize]uint64
+	used     [buckets]bool    // the bucket has or had a record
 	splits   map[uint64]split // by hash
 }
 
@@ -54,7 +56,14 @@ func (s *Storage) loadSums() error {
 
 func (s *sums) set(bucket uint16, sum uint64) {
 	s.byGroup[bucket/groupSize] += sum - s.byBucket[bucket]
-	s.byBucket[bucket] = sum
+	s.byBucket[bucket], s.used[bucket] = sum, true
+}
+
+// mayHave reports false for most keys that a new node copies, and so saves searching for them.
+func (s *sums) mayHave(key string) bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.used[bucketOf(ring.Hash(key))]
 }
 
 func (s *sums) update(changed map[uint16]uint64, totals hashtree.Totals) {
