@@ -72,16 +72,18 @@ type DeduplicateConfig struct {
 	// Return the ID of the authenticated user, which stays the same when credentials are
 	// renewed. The host of the request does not count, because a retry may reach the service
 	// under another one. If the handler serves several sites with separate data, add r.Host
-	// to the result. Scope must be safe for concurrent use.
+	// to the result. The empty name is one client, too, so authenticate before the Deduplicator.
+	// Scope must be safe for concurrent use.
 	//
 	// By default, the Authorization header names the client. A repeated request gets status 422
-	// if it differs in a header field or cookie whose name contains account, api-key, apikey,
-	// client-id, email, session, tenant or user, other than User-Agent and Sec-Fetch-User. So it
-	// does for the usual login cookies, such as sid, PHPSESSID and auth_token. Further credentials
-	// are the TLS certificate, all other cookies, and the fields whose names contain auth, cert,
-	// jwt, key, secret or token. If they differ, a request without Authorization gets status 422,
-	// and one with it gets the response without Set-Cookie. Set Scope if anything else identifies
-	// your users, or if their credentials can change between two attempts.
+	// if it differs in a login cookie, such as sid, PHPSESSID or auth_token, or in a header field
+	// or cookie whose name contains account, api-key, apikey, client-id, consumer, customer, email,
+	// identity, principal, session, tenant or user, other than User-Agent and Sec-Fetch-User.
+	// Further credentials are the TLS certificate, all other cookies, and the fields whose names
+	// contain auth, cert, jwt, key, secret or token. If they differ, a request without
+	// Authorization gets status 422, and one with it gets the response without Set-Cookie. Set
+	// Scope if anything else identifies your users, if they share an Authorization header, or if
+	// their credentials can change between two attempts.
 	Scope func(r *http.Request) string
 	// Keep reports whether a response with this status is kept. If not, a repeated
 	// request runs the handler again. It must be safe for concurrent use. Default:

@@ -22,6 +22,8 @@ type fingerprint struct {
 	Form    []byte `json:",omitempty"` // method, URL and the fields of a form; nil without a form
 	Client  []byte `json:",omitempty"` // the credentials that a client needs to get the response; nil with Scope
 	Session []byte `json:",omitempty"` // those that it needs to get the cookies too; nil if Client has all
+
+	beforeLogin []byte // Client without the login cookies, which the first response may have set; is not stored
 }
 
 // newFingerprint returns the fingerprint of a request, without Client and Session.
@@ -44,7 +46,7 @@ func (f fingerprint) sameRequest(other fingerprint) bool {
 
 // belongsTo reports whether the client of a later request may get the response to f.
 func (f fingerprint) belongsTo(later fingerprint) bool {
-	return f.Client == nil || bytes.Equal(f.Client, later.Client)
+	return f.Client == nil || bytes.Equal(f.Client, later.Client) || bytes.Equal(f.Client, later.beforeLogin)
 }
 
 // sameSession reports whether the client of a later request may get the cookies of the response to f.
@@ -65,6 +67,7 @@ func (f *fingerprint) setCredentials(r *http.Request, key string) {
 			user.addValues(name, values)
 		}
 	}
+	f.beforeLogin = hash([]byte(key), user.hash())
 	user.addValues("Cookie", slices.DeleteFunc(sortedCookies(r), func(cookie string) bool { return !isLoginCookie(cookie) }))
 	f.Client, f.Session = hash([]byte(key), user.hash()), hashCredentials(r, key)
 }
@@ -98,11 +101,18 @@ func sortedCookies(r *http.Request) []string {
 // change between the attempts of one user.
 func isLoginCookie(cookie string) bool {
 	name, _, _ := strings.Cut(cookie, "=")
-	return !hasWord(name, "csrf", "xsrf") && (namesUser(name) || hasWord(name, "aspnetcore.cookies", "auth", "identity", "jwt", "logged", "login", "sess", "sid", "token", "uid"))
+	name = strings.ToLower(name)
+	statistics := []string{"_ga", "_hj", "_pk_", "_uet", "__stripe_", "ai_", "ajs_", "mp_"}
+	if hasWord(name, "csrf", "xsrf") || slices.ContainsFunc(statistics, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
+		return false
+	}
+	parts := strings.FieldsFunc(name, func(r rune) bool { return strings.ContainsRune("._- ", r) })
+	return name == "id" || slices.Contains(parts, "sid") || slices.Contains(parts, "uid") || namesUser(name) ||
+		hasWord(name, ".aspnet", "auth", "jwt", "logged", "login", "remember", "sess", "token")
 }
 
 func namesUser(name string) bool {
-	return hasWord(name, "account", "api-key", "apikey", "client-id", "email", "session", "tenant", "user")
+	return hasWord(name, "account", "api-key", "apikey", "client-id", "consumer", "customer", "email", "identity", "principal", "session", "tenant", "user")
 }
 
 func isCredential(name string) bool {

@@ -16,7 +16,7 @@ import (
 )
 
 func TestClientNeverGetsTheResponseOfAnother(t *testing.T) {
-	for _, field := range []string{"Cookie", "X-Api-Key", "Apikey", "X-Auth-Token", "Proxy-Authorization", "X-Forwarded-User", "Subject"} {
+	for _, field := range []string{"Cookie", "X-Api-Key", "Apikey", "X-Auth-Token", "Proxy-Authorization", "X-Forwarded-User", "X-Amzn-Oidc-Identity", "X-Ms-Client-Principal-Id", "Subject"} {
 		s := &shop{serve: func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Set-Cookie", r.Header.Get(field))
 			fmt.Fprint(w, r.Header.Get(field))
@@ -45,6 +45,7 @@ func TestSameClientIsRecognized(t *testing.T) {
 		"fields of the attempt": {nil, []string{"X-Request-Id: 1", "User-Agent: a"}, []string{"X-Request-Id: 2", "Traceparent: 3"}},
 		"order of cookies":      {nil, []string{"Cookie: a=1; b=2"}, []string{"Cookie: b=2", "Cookie: a=1"}},
 		"Authorization decides": {nil, []string{"Authorization: a", "Cookie: a=1"}, []string{"Authorization: a", "Cookie: a=2"}},
+		"a session has begun":   {nil, []string{"Authorization: a"}, []string{"Authorization: a", "Cookie: JSESSIONID=1"}},
 		"Scope decides":         {func(*http.Request) string { return "" }, []string{"Cookie: a=1"}, []string{"Cookie: a=2"}},
 	} {
 		d := deduplicate(t, &shop{}, retry.DeduplicateConfig{Scope: test.scope})
@@ -127,7 +128,7 @@ func TestUsersBehindOneAuthorization(t *testing.T) {
 	}
 
 	post(t.Context(), d, "k", "tea", gateway, "Cookie: session=alice; AWSALB=1; XSRF-TOKEN=1")
-	again := post(t.Context(), d, "k", "tea", gateway, "Cookie: _ga=1; XSRF-TOKEN=2; AWSALB=2", "Cookie: session=alice")
+	again := post(t.Context(), d, "k", "tea", gateway, "Cookie: _ga=1; sidebar=open; uuid=1; _uetsid=1; ai_session=1; XSRF-TOKEN=2; AWSALB=2", "Cookie: session=alice")
 	require.Equal(t, 200, again.Code)
 	require.Empty(t, again.Header()["Set-Cookie"])
 	require.Equal(t, int64(len(logins)+1), s.orders.Load())
