@@ -5,10 +5,13 @@ import (
 	"runtime"
 	"sync"
 	"sync/atomic"
+	"time"
 )
 
-// maxIdleGoroutines bounds the stacks that a node keeps after a burst, to about 2 MiB.
-const maxIdleGoroutines = 128
+const (
+	maxIdleGoroutines = 128 // with about 2 MiB of stacks
+	maxIdleTime       = 100 * time.Millisecond
+)
 
 // A pool runs the calls of a Transport or a Storage on goroutines that it uses again, because a
 // new goroutine needs about as long to grow its stack as for the call. It is safe for concurrent use.
@@ -27,7 +30,7 @@ func (p *pool) start(f func()) {
 	default:
 		p.running.Go(func() {
 			growStack()
-			for ; f != nil; f = p.next() {
+			for timer := time.NewTimer(maxIdleTime); f != nil; f = p.next(timer) {
 				f()
 			}
 		})
@@ -35,17 +38,19 @@ func (p *pool) start(f func()) {
 }
 
 // next waits for a call. It returns nil if the goroutine has to end.
-func (p *pool) next() func() {
+func (p *pool) next(timer *time.Timer) func() {
 	defer p.idle.Add(-1)
 	if int(p.idle.Add(1)) > p.maxIdle {
 		return nil
 	}
+	timer.Reset(maxIdleTime)
 	select {
 	case f := <-p.calls:
 		return f
+	case <-timer.C:
 	case <-p.ctx.Done():
-		return nil
 	}
+	return nil
 }
 
 // growStack grows the stack in one step. Otherwise it grows several times, and the runtime adjusts

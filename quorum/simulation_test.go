@@ -264,7 +264,7 @@ func (s *simulation) checkRegisters() {
 func TestSimulationRegistersAreLinearizable(t *testing.T) {
 	configs := [8]quorum.Config{{R: 1, W: 3}, {N: 5}, {N: 2}} // and five times the default
 	sim.Seeds(t, 4, func(t *testing.T, seed uint64) {
-		runSimulation(t, seed, configs[seed%8], (*simulation).checkRegisters)
+		runSimulation(t, seed, configs[(seed-1)%8], (*simulation).checkRegisters)
 	})
 }
 
