@@ -199,7 +199,7 @@ func fail(t *testing.T, name string, environment ...string) string {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	command := exec.CommandContext(ctx, os.Args[0], "-test.v", "-test.run=^TestFailing$")
-	command.Env = append(append(os.Environ(), "SIM_TEST_FAILING="+name), environment...)
+	command.Env = append(append(os.Environ(), "SIM_TEST_FAILING="+name, "SIM_SEED=", "SIM_SEEDS="), environment...)
 	out, err := command.CombinedOutput()
 	require.Error(t, err, "it did not fail:\n%s", out)
 	return string(out)
