@@ -84,7 +84,7 @@ func BenchmarkStart(b *testing.B) {
 				}
 				return conn.Get(c.randomKey())
 			})
-			b.ReportMetric(0, "ns/op")
+			servers.OmitClientFigures(b)
 			b.ReportMetric(c.startTime.Seconds(), "s")
 			b.ReportMetric(running.PeakBytes(b)/(1<<20), "MiB/server")
 		})
@@ -107,7 +107,7 @@ func BenchmarkScan(b *testing.B) {
 				require.NoError(b, err)
 				listed += len(keys)
 			}
-			b.ReportMetric(0, "ns/op")
+			servers.OmitClientFigures(b)
 			b.ReportMetric(float64(listed)/b.Elapsed().Seconds(), "keys/s")
 		})
 	})
@@ -128,7 +128,7 @@ func BenchmarkReplaceDisk(b *testing.B) {
 				info, err := redis.String(conn.Do("INFO", "cluster"))
 				return err == nil && strings.Contains(info, "state:ready")
 			}, time.Hour, 100*time.Millisecond)
-			b.ReportMetric(0, "ns/op")
+			servers.OmitClientFigures(b)
 			b.ReportMetric(time.Since(began).Seconds(), "s")
 		})
 	})

@@ -72,11 +72,17 @@ func (c Cluster) Run(b *testing.B, clients int, command Command) {
 	b.StopTimer()
 	cpu = c.cpuTime(b) - cpu
 	all := slices.Sorted(slices.Values(slices.Concat(latencies...)))
-	b.ReportMetric(0, "ns/op") // op/s is easier to read
+	OmitClientFigures(b)
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "op/s")
 	b.ReportMetric(float64(all[len(all)/2].Microseconds()), "p50-µs")
 	b.ReportMetric(float64(all[len(all)*99/100].Microseconds()), "p99-µs")
 	b.ReportMetric(cpu*1e6/float64(b.N), "server-cpu-µs/op")
+}
+
+// OmitClientFigures leaves out ns/op and allocs/op, which say little about the servers.
+func OmitClientFigures(b *testing.B) {
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(0, "allocs/op")
 }
 
 // sum adds up a figure of all servers.
