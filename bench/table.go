@@ -131,7 +131,13 @@ func lead(cells []float64, impls []string, unit string) string {
 	if i < 0 || cells[i] < 0 || oneIsBest(unit) {
 		return ""
 	}
-	us, peer := cells[i], bestOf(slices.Delete(slices.Clone(cells), i, i+1), unit)
+	var peers []float64
+	for j, impl := range impls {
+		if !strings.HasPrefix(impl, ours) { // our own variants are no peers
+			peers = append(peers, cells[j])
+		}
+	}
+	us, peer := cells[i], bestOf(peers, unit)
 	if moreIsBetter(unit) {
 		us, peer = peer, us
 	}
