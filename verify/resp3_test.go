@@ -32,6 +32,13 @@ func testWhileServersFail(t *testing.T, run clientRun) {
 		follower := c.follower(leader)
 		done := runWhileServersFail(t, run, "cp", follower, leader)
 		x, y := follower.doUntilSuccess(t, "GET", "x"), follower.doUntilSuccess(t, "GET", "y")
+		for { // the client's last transaction may commit between two reads
+			again := follower.doUntilSuccess(t, "GET", "x")
+			if again == x {
+				break
+			}
+			x, y = again, follower.doUntilSuccess(t, "GET", "y")
+		}
 		require.Equal(t, x, y, "transactions are atomic")
 		n, err := strconv.ParseInt(x, 10, 64)
 		require.NoError(t, err)
