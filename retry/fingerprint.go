@@ -102,7 +102,7 @@ func sortedCookies(r *http.Request) []string {
 func isLoginCookie(cookie string) bool {
 	name, _, _ := strings.Cut(cookie, "=")
 	name = strings.ToLower(name)
-	statistics := []string{"_ga", "_hj", "_pk_", "_uet", "__stripe_", "ai_", "ajs_", "mp_"}
+	statistics := []string{"_hj", "_pk_", "_uet", "__stripe_", "ai_", "ajs_", "mp_"}
 	if hasWord(name, "csrf", "xsrf") || slices.ContainsFunc(statistics, func(prefix string) bool { return strings.HasPrefix(name, prefix) }) {
 		return false
 	}

@@ -117,7 +117,7 @@ func TestUsersBehindOneAuthorization(t *testing.T) {
 
 	logins := []string{
 		"X-Forwarded-User: ", "X-Api-Key: ", "X-Session-Id: ", "Cookie: session=", "Cookie: theme=dark; PHPSESSID=",
-		"Cookie: connect.sid=", "Cookie: __Host-auth_token=", "Cookie: uid=", "Cookie: .AspNetCore.Cookies=",
+		"Cookie: connect.sid=", "Cookie: _game_session=", "Cookie: __Host-auth_token=", "Cookie: uid=", "Cookie: .AspNetCore.Cookies=",
 	}
 	for i, login := range logins {
 		key := fmt.Sprint("key", i)
