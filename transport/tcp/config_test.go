@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/transport"
@@ -76,12 +78,34 @@ func TestNodesWithDifferentLimits(t *testing.T) {
 				_, err := b.Call(t.Context(), "a", "wait", nil)
 				results <- err
 			}()
-			<-started
+			select {
+			case <-started:
+			case err := <-results:
+				t.Fatalf("the call ended before its handler ran: %v", err)
+			}
 		}
 		require.ErrorIs(t, call(t, b, "a"), transport.ErrOverflow)
 		close(release)
 		require.NoError(t, <-results)
 		require.NoError(t, <-results)
-		eventually(t, "a accepts calls again", func() bool { return call(t, b, "a") == nil })
+		require.NoError(t, call(t, b, "a"), "a accepts calls again")
 	})
+}
+
+// A request stops counting before its caller can have the response.
+func TestCallerThatKeepsToTheLimitIsNeverRefused(t *testing.T) {
+	c := newCluster(t, plain)
+	c.join("a", tcp.Config{MaxCalls: 1}) // accepts two requests at once
+	b := c.join("b", tcp.Config{})
+	var callers sync.WaitGroup
+	for range 2 {
+		callers.Go(func() {
+			for range 2000 {
+				if !assert.NoError(t, call(t, b, "a")) {
+					return
+				}
+			}
+		})
+	}
+	callers.Wait()
 }

@@ -66,15 +66,16 @@ func (q *sendQueue) addLocked(h header, name string, body []byte) error {
 	return nil
 }
 
-// addWhenRoom adds a frame as soon as there is room. It drops the frame if the queue is
-// closed.
-func (q *sendQueue) addWhenRoom(h header, body []byte) {
+// addWhenRoom adds a frame as soon as there is room, and calls before just before that. It drops
+// the frame if the queue is closed.
+func (q *sendQueue) addWhenRoom(h header, body []byte, before func()) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	for !q.closed && q.queued+q.writing > 0 && q.queued+q.writing+len(body) > q.limit {
 		q.written.Wait()
 	}
 	if !q.closed {
+		before()
 		q.push(h, "", body)
 	}
 }

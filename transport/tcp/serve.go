@@ -35,6 +35,7 @@ type request struct {
 	next      *request
 	// tooLarge means that the body was over the limit and has been discarded.
 	tooLarge bool
+	counted  bool // against the requestLimit
 }
 
 // newRequest copies a request out of the read buffer.
@@ -102,7 +103,18 @@ func (r *request) Reply(response []byte, err error) {
 	if r.ctx.end(context.Canceled) || r.conn.t.closed() {
 		return
 	}
-	r.conn.streamFor(len(response)).queue.addWhenRoom(header{kind: kindResponse, id: r.id, status: s}, response)
+	// The request counts while it waits for room, but not once the caller can have the response
+	// and make its next call.
+	r.conn.streamFor(len(response)).queue.addWhenRoom(header{kind: kindResponse, id: r.id, status: s}, response, r.release)
+}
+
+// release stops counting the request against the limit. Only the first call has an effect.
+func (r *request) release() {
+	if r.counted {
+		r.counted = false
+		r.conn.requests.limit.count.Add(-1)
+		r.conn.requests.limit.bytes.Add(-int64(r.size))
+	}
 }
 
 var _ service.Replier = (*request)(nil)
@@ -187,6 +199,7 @@ func (c *conn) queueRequests(requests []*request) error {
 // add queues a request. If an earlier request had the same slot and still runs, its caller
 // has given up, and add returns its context. The caller holds mu.
 func (q *requestQueue) add(r *request) (abandoned *requestContext) {
+	r.counted = true
 	q.limit.count.Add(1)
 	q.limit.bytes.Add(int64(r.size))
 	slot := int(r.id & slotMask)
@@ -291,8 +304,7 @@ func (c *conn) nextRequest(w *worker, handled *request) *request {
 
 // remove ends a request. The caller holds mu.
 func (q *requestQueue) remove(r *request) {
-	q.limit.count.Add(-1)
-	q.limit.bytes.Add(-int64(r.size))
+	r.release()
 	if slot := r.id & slotMask; q.slots[slot] == r {
 		q.slots[slot] = nil
 	}
