@@ -9,9 +9,11 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/nats-io/nats.go"
 	js "github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
@@ -127,4 +129,30 @@ func TestClusterGivesGroupsTheReplicasOfTheirTopic(t *testing.T) {
 	c[only].kill()
 	require.Equal(t, appendWhenAvailable(t, broker, "k"), receive(t, messages).Offset)
 	waitUntilSettled(t, broker)
+}
+
+// Just after a stream was created, a server of a cluster can answer that it does not exist.
+func TestStatusWaitsForAServerThatDoesNotKnowTheGroupYet(t *testing.T) {
+	t.Parallel()
+	s := startServer(t, &testServer{})
+	broker, conn := connect(t, jetstream.Config{}, s)
+	appendWhenAvailable(t, broker, "k")
+	receive(t, consumeAll(t, broker, pubsub.Group{}))
+	waitUntilSettled(t, broker)
+
+	var asked atomic.Int32
+	must(conn.Subscribe("behind.>", func(m *nats.Msg) {
+		endpoint := strings.TrimPrefix(m.Subject, "behind.")
+		if strings.HasPrefix(endpoint, "STREAM.MSG.GET.") && asked.Add(1) <= 2 {
+			_ = m.Respond([]byte(`{"error":{"code":404,"err_code":10059,"description":"stream not found"}}`))
+		} else {
+			_ = conn.PublishRequest("$JS.API."+endpoint, m.Reply, m.Data)
+		}
+	}))
+	require.NoError(t, conn.Flush())
+	monitor, _ := connect(t, jetstream.Config{APIPrefix: "behind"}, s)
+	status, err := monitor.Status(t.Context(), "orders", "billing")
+	require.NoError(t, err)
+	require.Equal(t, 1, status.Consumers)
+	require.Greater(t, asked.Load(), int32(2))
 }

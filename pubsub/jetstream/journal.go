@@ -18,7 +18,10 @@ import (
 	"github.com/parley-go/parley/pubsub"
 )
 
-var errReplaced = fmt.Errorf("%w: the group has a new owner", ErrUnavailable)
+var (
+	errReplaced       = fmt.Errorf("%w: the group has a new owner", ErrUnavailable)
+	errStreamNotKnown = fmt.Errorf("%w: a server does not know stream", ErrUnavailable)
+)
 
 // A journal is one owner's view of the chain.
 type journal struct {
@@ -48,12 +51,20 @@ func (g *storedGroup) readJournalEnd(ctx context.Context) (*journal, error) {
 	return j, nil
 }
 
-func (g *storedGroup) lastLink(ctx context.Context) (record, error) {
-	r, err := g.broker.getRecord(ctx, g.stream, fields{"last_by_subj": g.subject("journal")})
-	if errors.Is(err, js.ErrStreamNotFound) { // reload decides whether the group is deleted
-		return r, fmt.Errorf("%w: stream %s is not found", ErrUnavailable, g.stream)
-	}
-	return r, ignore(js.ErrMsgNotFound, err)
+// lastLink waits while the servers of a cluster disagree whether the stream exists, as they do
+// just after it was created.
+func (g *storedGroup) lastLink(ctx context.Context) (r record, _ error) {
+	err := g.broker.repeatWhile(ctx, errStreamNotKnown, func() (err error) {
+		r, err = g.broker.getRecord(ctx, g.stream, fields{"last_by_subj": g.subject("journal")})
+		if !errors.Is(err, js.ErrStreamNotFound) {
+			return ignore(js.ErrMsgNotFound, err)
+		}
+		if _, err := g.reload(ctx); err == nil {
+			return fmt.Errorf("%w %s", errStreamNotKnown, g.stream)
+		}
+		return fmt.Errorf("%w: stream %s is not found", ErrUnavailable, g.stream) // the caller's reload decides whether the group is deleted
+	})
+	return r, err
 }
 
 func (j *journal) advance(l link, sequence uint64) {
