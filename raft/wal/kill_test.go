@@ -74,6 +74,7 @@ func TestKilledProcessLosesNothing(t *testing.T) {
 				acknowledged = n
 			}
 		}
+		require.NoError(t, said.Err())
 		require.Error(t, cmd.Wait(), "killed")
 
 		report, err := Verify(dir)

@@ -103,6 +103,7 @@ func runAndKill(t *testing.T, h *history, role, dir string, handleLine func(stri
 	endedEarly := ctx.Err()
 	cancel()
 	reader.Wait()
+	require.NoError(t, lines.Err())
 	err = cmd.Wait()
 	require.Empty(t, stderr.String())
 	require.NoError(t, endedEarly)
