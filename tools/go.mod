@@ -4,8 +4,8 @@ go 1.26.0
 
 tool (
 	github.com/kisielk/errcheck
+	github.com/parley-go/parley/tools/analyze
 	github.com/rhysd/actionlint/cmd/actionlint
-	golang.org/x/tools/go/analysis/passes/nilness/cmd/nilness
 	golang.org/x/vuln/cmd/govulncheck
 	honnef.co/go/tools/cmd/staticcheck
 	mvdan.cc/gofumpt
