@@ -67,9 +67,12 @@ func TestNodesWithDifferentLimits(t *testing.T) {
 		require.Equal(t, uint64(1), peerStats(a, "a").Connects+peerStats(b, "b").Connects+1)
 
 		started, release := make(chan struct{}), make(chan struct{})
-		a.Serve("wait", func(context.Context, string, []byte) ([]byte, error) {
+		a.Serve("wait", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
 			started <- struct{}{}
-			<-release
+			select {
+			case <-release:
+			case <-ctx.Done():
+			}
 			return nil, nil
 		})
 		results := make(chan error, 2)
