@@ -59,10 +59,10 @@ func (g *storedGroup) lastLink(ctx context.Context) (r record, _ error) {
 		if !errors.Is(err, js.ErrStreamNotFound) {
 			return ignore(js.ErrMsgNotFound, err)
 		}
-		if _, err := g.reload(ctx); err == nil {
-			return fmt.Errorf("%w %s", errStreamNotKnown, g.stream)
+		if _, err := g.reload(ctx); err != nil { // it decides whether the group is deleted
+			return err
 		}
-		return fmt.Errorf("%w: stream %s is not found", ErrUnavailable, g.stream) // the caller's reload decides whether the group is deleted
+		return fmt.Errorf("%w %s", errStreamNotKnown, g.stream)
 	})
 	return r, err
 }
