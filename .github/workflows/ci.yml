@@ -22,7 +22,7 @@ jobs:
           - { name: oldest Go, go: "1.25", steps: test }
           - { name: govulncheck, go: "1.26", steps: vulnerabilities }
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v5
         with:
