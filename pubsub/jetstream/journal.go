@@ -190,8 +190,8 @@ func (j *journal) write(ctx context.Context, c change, isSnapshot bool) error {
 	return nil
 }
 
-// add stores a link. It repeats the request for up to Config.Timeout, because a cluster loses
-// requests during an election.
+// add stores a link. It repeats the request until Config.Timeout has passed, because a cluster
+// loses requests during an election.
 func (j *journal) add(ctx context.Context, l link) error {
 	l.owner, l.previous = j.owner, j.last
 	m := &nats.Msg{

@@ -4,7 +4,7 @@
 //	GOOS=windows analyze ./...
 //
 // The second form reads the types of the dependencies from their source. For another platform,
-// that is five times as fast as go vet, which has to compile them.
+// that is much faster than go vet, which has to compile them.
 package main
 
 import (
