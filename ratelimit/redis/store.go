@@ -14,9 +14,9 @@ import (
 
 	"github.com/parley-go/parley/internal/callerror"
 	"github.com/parley-go/parley/internal/contexterror"
-	"github.com/parley-go/parley/internal/detach"
 	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/internal/validate"
+	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/ratelimit"
 )
 
@@ -185,7 +185,7 @@ func (s *Store) run(ctx context.Context, key string, n int) ([]int64, error) {
 	defer cancel()
 	keys := s.scriptKeys(key, rng.Text())
 	resendMillis := s.config.Timeout.Milliseconds() + 1 // the client sends nothing after ctx has ended
-	result, err := detach.Call(ctx, func() ([]int64, error) {
+	result, err := wait.Call(ctx, func() ([]int64, error) {
 		unhashed, err := s.unhashedBucket(ctx, key, keys[0])
 		if err != nil {
 			return nil, err

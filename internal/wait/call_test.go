@@ -1,4 +1,4 @@
-package detach_test
+package wait_test
 
 import (
 	"context"
@@ -8,20 +8,20 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/parley-go/parley/internal/detach"
+	"github.com/parley-go/parley/internal/wait"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestCall(t *testing.T) {
 	failure := errors.New("failure")
-	value, err := detach.Call(t.Context(), func() (int, error) { return 7, failure })
+	value, err := wait.Call(t.Context(), func() (int, error) { return 7, failure })
 	require.Equal(t, 7, value)
 	require.Equal(t, failure, err)
 
 	ctx, cancel := context.WithCancel(t.Context())
 	release := make(chan struct{})
-	value, err = detach.Call(ctx, func() (int, error) {
+	value, err = wait.Call(ctx, func() (int, error) {
 		cancel()
 		<-release
 		return 7, nil
@@ -30,6 +30,6 @@ func TestCall(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 	close(release)
 
-	_, err = detach.Call(ctx, func() (int, error) { panic("the context has ended") })
+	_, err = wait.Call(ctx, func() (int, error) { panic("the context has ended") })
 	require.ErrorIs(t, err, context.Canceled)
 }

@@ -1,5 +1,4 @@
-// Package detach lets a caller stop waiting for a function that ignores the end of its context.
-package detach
+package wait
 
 import (
 	"context"
@@ -7,7 +6,8 @@ import (
 	"github.com/parley-go/parley/internal/contexterror"
 )
 
-// Call calls f in a goroutine of its own. It returns the result, or the error of ctx if
+// Call lets a caller stop waiting for a function that ignores the end of its context.
+// It calls f in a goroutine of its own. It returns the result, or the error of ctx if
 // ctx ends first. In that case f goes on, and Call does not wait for it. So f must end
 // soon in another way, for example by a timeout.
 func Call[T any](ctx context.Context, f func() (T, error)) (value T, err error) {

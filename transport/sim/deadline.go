@@ -3,33 +3,16 @@ package sim
 import (
 	"sync"
 	"time"
+
+	"github.com/parley-go/parley/internal/wait"
 )
-
-// A signal wakes all goroutines that wait for a change. Guarded by World.mu. The zero
-// value is ready to use.
-type signal struct{ changed chan struct{} }
-
-// wait returns a channel that the next call of fire closes.
-func (s *signal) wait() <-chan struct{} {
-	if s.changed == nil {
-		s.changed = make(chan struct{})
-	}
-	return s.changed
-}
-
-func (s *signal) fire() {
-	if s.changed != nil {
-		close(s.changed)
-		s.changed = nil
-	}
-}
 
 // A deadline limits the time for reading or writing. The zero value sets no limit.
 // Guarded by World.mu.
 type deadline struct {
 	timer  *time.Timer // nil if there is no deadline, or it has passed
 	passed bool
-	signal signal // fires when the deadline passes
+	signal wait.Change // announces that the deadline has passed
 }
 
 // set replaces the deadline. It locks mu, which guards d.
@@ -47,7 +30,7 @@ func (d *deadline) set(mu *sync.Mutex, at time.Time) {
 	left := time.Until(at)
 	if left <= 0 {
 		d.passed = true
-		d.signal.fire()
+		d.signal.Announce()
 		return
 	}
 	var timer *time.Timer
@@ -56,7 +39,7 @@ func (d *deadline) set(mu *sync.Mutex, at time.Time) {
 		defer mu.Unlock()
 		if d.timer == timer { // else it was replaced while it fired
 			d.timer, d.passed = nil, true
-			d.signal.fire()
+			d.signal.Announce()
 		}
 	})
 	d.timer = timer
