@@ -69,6 +69,23 @@ func TestLimits(t *testing.T) {
 	}
 }
 
+func TestByte(t *testing.T) {
+	for _, want := range []byte{0, 127, 128, 255} {
+		data := Append([]byte("prefix"), func(c *Codec) { Byte(c, &want) })
+		require.Equal(t, append([]byte("prefix"), want), data)
+
+		var got byte
+		c := Decoder(data[len("prefix"):])
+		Byte(c, &got)
+		require.True(t, c.Done())
+		require.Equal(t, want, got)
+
+		Byte(c, &got)
+		require.False(t, c.Done(), "the input has ended")
+		require.Equal(t, want, got)
+	}
+}
+
 func FuzzDecode(f *testing.F) {
 	f.Add([]byte(encoded))
 	f.Fuzz(func(t *testing.T, data []byte) {
