@@ -64,7 +64,7 @@ func (t *Transport) logRefusal(raw net.Conn, err error) {
 		// and port monitors do that to check that the node accepts connections.
 		level = slog.LevelDebug
 	}
-	t.config.Logger.Log(t.ctx, level, "connection refused", "node", t.name, "address", raw.RemoteAddr().String(), "error", err)
+	t.config.Logger.Log(t.ctx, level, "connection refused", "node", t.name, "address", remoteAddress(raw), "error", err)
 }
 
 // isHangUp reports whether the other side has closed the connection instead of sending something.
@@ -137,10 +137,19 @@ type handshake struct {
 	host string
 }
 
+// remoteAddress returns the address of the other side. A connection from Config.Listener or
+// Config.Dial may not know it.
+func remoteAddress(raw net.Conn) string {
+	if addr := raw.RemoteAddr(); addr != nil {
+		return addr.String()
+	}
+	return "an unknown address"
+}
+
 // hostOf returns the IP address of a peer. For IPv6 it returns the network of 64 bits,
 // because a host can use all addresses of its network.
 func hostOf(raw net.Conn) string {
-	addr := raw.RemoteAddr().String()
+	addr := remoteAddress(raw)
 	parsed, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return addr

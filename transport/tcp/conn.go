@@ -23,6 +23,8 @@ type conn struct {
 	dialled bool // by this node
 	id      connID
 	version byte // of the protocol, the newest that both nodes support; only if not dialled
+	// resolved is the address that this node has dialled. It is set before small is connected.
+	resolved string
 	// peerStarted identifies the process that has accepted the connection; 0 if that is unknown.
 	peerStarted atomic.Uint64
 
@@ -237,7 +239,7 @@ func (c *conn) remoteAddr() string {
 	if c.small.socket == nil {
 		return ""
 	}
-	return c.small.socket.raw.RemoteAddr().String()
+	return remoteAddress(c.small.socket.raw)
 }
 
 func isClosed(c <-chan struct{}) bool {

@@ -78,7 +78,7 @@ func (s *stream) write() {
 // sendControl queues a frame that has only a header.
 func (s *stream) sendControl(h header) {
 	if !s.queue.addControl(h) {
-		s.conn.fail(errors.New("the peer sends and does not read"))
+		s.conn.fail(errNotReading)
 	}
 }
 
@@ -93,4 +93,7 @@ func readableError(err error) error {
 	return err
 }
 
-var errClosedByPeer = errors.New("closed by the peer")
+var (
+	errClosedByPeer = errors.New("closed by the peer")
+	errNotReading   = errors.New("the peer sends and does not read")
+)

@@ -1,0 +1,148 @@
+package tcp_test
+
+import (
+	"context"
+	"net"
+	"os"
+	"path/filepath"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/transport"
+	"github.com/parley-go/parley/transport/tcp"
+)
+
+func TestNodesOnUnixSockets(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, c *cluster) {
+		dir, err := os.MkdirTemp("", "") // the path of t.TempDir can be too long for a socket
+		require.NoError(t, err)
+		t.Cleanup(func() { os.RemoveAll(dir) })
+		dial := func(ctx context.Context, path string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, "unix", path)
+		}
+		join := func(name string) *tcp.Transport {
+			listener, err := net.Listen("unix", filepath.Join(dir, name))
+			require.NoError(t, err)
+			return c.join(name, tcp.Config{Listener: listener, Dial: dial})
+		}
+		a, b := join("a"), join("b")
+
+		require.NoError(t, call(t, a, "b"))
+		require.NoError(t, call(t, a, "a"))
+		name, err := a.Identify(t.Context(), filepath.Join(dir, "b"))
+		require.NoError(t, err)
+		require.Equal(t, "b", name)
+		require.NoError(t, b.Close())
+		require.NoFileExists(t, filepath.Join(dir, "b"), "Close closes the listener")
+	})
+}
+
+// A pipeNetwork connects nodes in memory, so that a test can run in virtual time. Like the
+// connections through a proxy, its connections do not know the address that was dialled.
+type pipeNetwork struct {
+	listeners sync.Map // of *pipeListener, by address
+}
+
+type pipeListener struct {
+	addr   string
+	conns  chan net.Conn
+	closed context.Context
+	close  context.CancelFunc
+}
+
+func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: l.addr} }
+
+func (l *pipeListener) Close() error {
+	l.close()
+	return nil
+}
+
+func (l *pipeListener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.conns:
+		return conn, nil
+	case <-l.closed.Done():
+		return nil, net.ErrClosed
+	}
+}
+
+// attach returns a copy of config for a node at addr.
+func (n *pipeNetwork) attach(addr string, config tcp.Config) tcp.Config {
+	l := &pipeListener{addr: addr, conns: make(chan net.Conn)}
+	l.closed, l.close = context.WithCancel(context.Background())
+	n.listeners.Store(addr, l)
+	config.Listener = l
+	if config.Dial == nil {
+		config.Dial = n.dial
+	}
+	return config
+}
+
+func (n *pipeNetwork) dial(ctx context.Context, addr string) (net.Conn, error) {
+	found, ok := n.listeners.Load(addr)
+	if !ok {
+		return nil, net.UnknownNetworkError(addr)
+	}
+	l := found.(*pipeListener)
+	near, far := net.Pipe()
+	select {
+	case l.conns <- far:
+		return near, nil
+	case <-l.closed.Done():
+		return nil, net.ErrClosed
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+func TestLargeBodiesDialTheResolvedAddress(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, c *cluster) {
+		var network pipeNetwork
+		a := c.join("a", network.attach("a", tcp.Config{}.WithFlushTime(time.Millisecond)))
+		c.join("b", network.attach("b", tcp.Config{}.WithFlushTime(time.Millisecond)))
+		response, err := a.Call(t.Context(), "b", "echo", make([]byte, 1<<20))
+		require.NoError(t, err)
+		require.Len(t, response, 1<<20)
+	})
+}
+
+func TestDialEndsAfterDialTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network pipeNetwork
+		c := newCluster(t, plain)
+		c.setAddress("b", "b")
+		hang := func(ctx context.Context, _ string) (net.Conn, error) {
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		a := c.join("a", network.attach("a", tcp.Config{Dial: hang}))
+		start := time.Now()
+		require.ErrorIs(t, call(t, a, "b"), transport.ErrUnreachable)
+		require.Equal(t, 3*time.Second, time.Since(start))
+	})
+}
+
+// A goroutine that waits for a mutex stops virtual time, and this test would hang.
+func TestConcurrentClosesLetVirtualTimePass(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network pipeNetwork
+		c := newCluster(t, mutualTLS)
+		a := c.join("a", network.attach("a", tcp.Config{}))
+		c.join("b", network.attach("b", tcp.Config{}))
+		require.NoError(t, call(t, a, "b"))
+		start := time.Now()
+		var closing sync.WaitGroup
+		for range 2 {
+			closing.Go(func() {
+				assert.NoError(t, a.Close())
+				assert.Equal(t, 250*time.Millisecond, time.Since(start), "a pipe has no CloseWrite")
+			})
+		}
+		closing.Wait()
+	})
+}
