@@ -5,8 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 
+	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/pubsub/internal/group"
 	"github.com/parley-go/parley/pubsub/internal/store"
@@ -23,7 +23,7 @@ type storedGroup struct {
 	watching chan struct{} // held by the one poll that new messages wake
 	ended    chan struct{} // closed by close
 
-	mu      sync.Mutex
+	mu      machine.Mutex
 	state   *group.State
 	window  int           // of the latest consumer
 	changed chan struct{} // closed and replaced when the state changes
@@ -48,7 +48,10 @@ func (t *topic) groupStoreConfig(name, extension string) store.Config {
 
 // newGroup returns a group without a state. open is store.Open or store.OpenOrCreate.
 func (t *topic) newGroup(name string, open func(store.Config) (*store.Store, error)) (g *storedGroup, err error) {
-	g = &storedGroup{topic: t, name: name, changed: make(chan struct{}), watching: make(chan struct{}, 1), ended: make(chan struct{})}
+	g = &storedGroup{
+		topic: t, name: name, mu: machine.MutexOn(t.log.config.Machine),
+		changed: make(chan struct{}), watching: make(chan struct{}, 1), ended: make(chan struct{}),
+	}
 	if g.journal, err = open(t.groupStoreConfig(name, journalDir)); err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/internal/validate"
 )
 
@@ -52,6 +53,10 @@ type LogConfig struct {
 	// MaxIDs limits the ids that a topic remembers, which take about 100 bytes of memory each.
 	// Above it, the topic forgets the oldest ones and logs a warning. The default is 1,000,000.
 	MaxIDs int
+
+	// Machine is a *sim.Transport in a test. The log then uses the simulated disk and the wall clock
+	// of that node. The default is the real machine.
+	Machine machine.Machine
 }
 
 func (c LogConfig) withDefaults() (LogConfig, error) {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/pubsub/internal/store"
 )
 
@@ -24,7 +25,7 @@ type topic struct {
 	users   sync.WaitGroup // see Log.useTopic
 	deleted chan struct{}  // closed when DeleteTopic begins
 
-	mu     sync.Mutex // also held during retention, so that no group begins in a deleted file
+	mu     machine.Mutex // also held during retention, so that no group begins in a deleted file
 	groups map[string]*storedGroup
 }
 

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/pubsub/internal/store"
 )
 
@@ -26,6 +27,7 @@ func withRepairAdvice(err error) error {
 
 func (l *Log) newTopic(name string) *topic {
 	return &topic{
+		mu:  machine.MutexOn(l.config.Machine),
 		log: l, name: name, dir: l.dir.groupsOf(name), groups: map[string]*storedGroup{},
 		deleted: make(chan struct{}), ids: recentIDs{lock: make(chan struct{}, 1)},
 	}

@@ -6,10 +6,12 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"math"
 	"math/rand/v2"
 	"path/filepath"
 	"slices"
 	"sync"
+	"syscall"
 
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/draw"
@@ -20,7 +22,7 @@ var (
 	ErrCrashed = errors.New("faultdisk: the machine has crashed")
 	ErrSync    = errors.New("faultdisk: sync failed")
 	ErrWrite   = errors.New("faultdisk: write failed")
-	ErrFull    = errors.New("faultdisk: no space left")
+	ErrFull    = fmt.Errorf("faultdisk: %w", syscall.ENOSPC)
 )
 
 // A Disk is a simulated disk. All methods are safe for concurrent use. The same seed and
@@ -214,8 +216,19 @@ func (d *Disk) used() (bytes int64) {
 
 // checkSpace returns an error if the disk has no space for so many more bytes.
 func (d *Disk) checkSpace(more int64) error {
-	if d.fault.capacity > 0 && d.used()+more > d.fault.capacity {
+	if more > d.room() {
 		return ErrFull
 	}
 	return nil
+}
+
+// room returns the number of bytes by which the files can still grow.
+func (d *Disk) room() int64 {
+	switch {
+	case d.fault.full:
+		return 0
+	case d.fault.capacity == 0:
+		return math.MaxInt64
+	}
+	return max(d.fault.capacity-d.used(), 0)
 }

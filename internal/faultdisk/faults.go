@@ -12,6 +12,7 @@ type faults struct {
 	writesUntilFailure int   // writes until one fails; 0: none fails
 	ignoreSyncs        bool  // Sync does nothing
 	capacity           int64 // in bytes; 0: no limit
+	full               bool  // no file can grow, whatever is removed
 }
 
 func (f *faults) failsSync() bool  { return countDown(&f.syncsUntilFailure) }
@@ -52,6 +53,15 @@ func (d *Disk) IgnoreSyncs(ignore bool) { d.withLock(func() { d.fault.ignoreSync
 
 // SetCapacity limits the size of all files, in bytes. 0 means no limit.
 func (d *Disk) SetCapacity(bytes int64) { d.withLock(func() { d.fault.capacity = bytes }) }
+
+// SetFull makes the disk full, as if another program took all space that becomes free.
+func (d *Disk) SetFull(full bool) { d.withLock(func() { d.fault.full = full }) }
+
+// Full reports whether no file can grow.
+func (d *Disk) Full() (full bool) {
+	d.withLock(func() { full = d.room() == 0 })
+	return full
+}
 
 // Used returns the size of all files.
 func (d *Disk) Used() (bytes int64) {

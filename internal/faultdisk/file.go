@@ -96,8 +96,7 @@ func (f *file) WriteAt(p []byte, at int64) (int, error) {
 	var err error
 	if more := at + int64(len(p)) - int64(len(f.node.cache)); more > 0 {
 		if err = f.disk.checkSpace(more); err != nil { // write as much as possible
-			room := max(f.disk.fault.capacity-f.disk.used(), 0)
-			c.data = c.data[:max(int64(len(p))-more+room, 0)]
+			c.data = c.data[:max(int64(len(p))-more+f.disk.room(), 0)]
 		}
 	}
 	if f.disk.fault.failsWrite() {

@@ -1,0 +1,8 @@
+//go:build !(darwin || dragonfly || freebsd || linux)
+
+package disk
+
+import "errors"
+
+// SpaceOf returns errors.ErrUnsupported, because package syscall cannot ask these systems.
+func SpaceOf(string) (Space, error) { return Space{}, errors.ErrUnsupported }
