@@ -26,6 +26,9 @@ var (
 
 var (
 	errMalformed     = errors.New("pbft: malformed data")
+	errUnproved      = errors.New("pbft: a signature, a proof or a client's key is not valid in this node's Group")
+	errWrongSender   = errors.New("pbft: the sender has another position in its Group.Members")
+	errWrongPiece    = errors.New("pbft: a piece of a snapshot has the wrong hash")
 	errExpired       = errors.New("pbft: session expired, because more than 64 clients use its key")
 	errResultsDiffer = errors.New("pbft: the results of the members differ: Apply and Query must be deterministic")
 )

@@ -20,6 +20,9 @@ type Status struct {
 	// Problem says why the node has stopped, is not ready, makes no progress, or cannot shorten
 	// its log. It is empty if all is well. The text is for people, and may change.
 	Problem string
+	// Warning says what needs attention even if the group still decides. It names the members
+	// that are silent or whose messages are rejected; see also Node.Peers. It clears by itself.
+	Warning string
 }
 
 // Stats are the counters of a node since Start.
@@ -40,7 +43,9 @@ func (n *Node) Status() Status {
 	n.mu.Unlock()
 	s.Decided, s.Checkpoint, s.LogBytes = n.archive.summary()
 	_, s.Waiting = n.pool.head()
-	s.Problem = cmp.Or(n.watch.problem(n.config.Timeout), s.Problem)
+	problem, warning := n.describePeers()
+	s.Problem = cmp.Or(n.watch.problem(n.config.Timeout), joinProblems(problem, s.Problem))
+	s.Warning = warning
 	if err := context.Cause(n.ctx); err != nil {
 		s.Ready, s.Problem = false, err.Error()
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/pbft/internal/core"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )
@@ -135,6 +136,60 @@ func TestMemberThatHasStartedIsNotCalledUnreachable(t *testing.T) {
 		time.Sleep(6 * time.Second)
 		require.NotContains(w.T(), n.Status().Problem, "unreachable")
 	})
+}
+
+func TestIdleGroupNamesSilentMembers(t *testing.T) {
+	simulate(t, setup{}, func(c *cluster) {
+		c.crash("d")
+		c.pass(2 * time.Second)
+		c.Empty(c.nodes["a"].Status().Warning, "a quick restart is no problem")
+		c.pass(10 * time.Second)
+		c.Contains(c.nodes["a"].Status().Warning, `"d" does not answer`)
+		c.Empty(c.nodes["a"].Status().Problem)
+		peers := c.nodes["a"].Peers()
+		c.Empty(peers[0].Silent)
+		c.WithinDuration(time.Now(), peers[0].LastContact, 4*time.Second)
+		c.Contains(peers[2].Silent, "unreachable")
+		c.GreaterOrEqual(time.Since(peers[2].LastContact), 12*time.Second)
+
+		c.Partition([]string{"a", "b"}, []string{"c"})
+		c.pass(5 * time.Minute)
+		c.Contains(c.nodes["a"].Status().Problem, `["c" "d"] do not answer, so the node reaches no quorum of 3`)
+		c.Contains(c.nodes["c"].Status().Problem, `["a" "b" "d"] do not answer`)
+
+		c.Heal()
+		c.start("d")
+		c.pass(35 * time.Second)
+		for name, n := range c.nodes {
+			c.Empty(n.Status().Problem, name)
+			c.Empty(n.Status().Warning, name)
+		}
+	})
+}
+
+func TestMemberWhoseMessagesAreRejectedIsNamed(t *testing.T) {
+	for reason, spoil := range map[error]func(*core.Message){
+		errUnproved:    func(m *core.Message) { m.Signature[0]++ },
+		errWrongSender: func(m *core.Message) { m.From = 3 },
+		errMalformed:   func(m *core.Message) { m.Kind = 99 },
+	} {
+		var lying atomic.Bool
+		liar := tap{send: func(_ string, m *core.Message) bool {
+			if lying.Load() {
+				spoil(m)
+			}
+			return true
+		}}
+		simulate(t, setup{taps: map[string]tap{"a": liar}}, func(c *cluster) {
+			lying.Store(true)
+			c.propose(1, "x")
+			c.Contains(c.nodes["c"].Status().Warning, `"a" has another Group or release, or lies`)
+			c.Equal(reason.Error(), c.nodes["c"].Peers()[0].Rejected)
+			lying.Store(false)
+			c.pass(35 * time.Second)
+			c.Empty(c.nodes["c"].Status().Warning)
+		})
+	}
 }
 
 func TestRestartRepairsAWrongState(t *testing.T) {

@@ -20,10 +20,10 @@ func (t *Certificate) Proves(v Verifier, members int, kind Kind, number uint64) 
 	return SignedBy(v, Quorum(members), Statement{Kind: kind, Number: number, View: t.View, Digest: t.Digest}, t.Votes)
 }
 
-// check counts a message that is not valid.
-func (c *Core) check(valid bool) bool {
+// check reports the sender of a message that is not valid.
+func (c *Core) check(m *Message, valid bool) bool {
 	if !valid {
-		c.out.Rejected++
+		c.out.Rejected = append(c.out.Rejected, m.From)
 	}
 	return valid
 }

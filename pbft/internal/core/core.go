@@ -62,8 +62,8 @@ type Output struct {
 	Send []Envelope
 	// Decision is applied before the next call. It may be saved with the next records.
 	Decision *Message
-	Forward  bool // send the oldest waiting request to all members
-	Rejected int  // number of messages that no honest member sends
+	Forward  bool  // send the oldest waiting request to all members
+	Rejected []int // the sender of each message that no honest member sends
 }
 
 // A Core is the state of one node.
@@ -140,13 +140,13 @@ func (c *Core) Step(m *Message) {
 	case Report:
 		c.receiveReport(m)
 	case Decision:
-		if m.Number == c.number() && c.check(c.validDecision(m)) {
+		if m.Number == c.number() && c.check(m, c.validDecision(m)) {
 			c.decide(m.Batch, m.Certificate)
 		}
 	case Propose, Prepare, Commit, ViewChange:
 		c.receiveVote(m)
 	default:
-		c.out.Rejected++
+		c.check(m, false)
 	}
 }
 
@@ -165,7 +165,7 @@ func (c *Core) receiveVote(m *Message) {
 	if m.Kind == Prepare && c.preparedBatch != nil && m.View <= c.prepared.View {
 		return // saves the check of a signature
 	}
-	if c.isNew(m) && c.check(c.validVote(m)) {
+	if c.isNew(m) && c.check(m, c.validVote(m)) {
 		c.keep(m)
 	}
 }

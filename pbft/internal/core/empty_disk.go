@@ -51,7 +51,7 @@ func (c *Core) receiveReport(m *Message) {
 	if !c.awaitsReport(m.From) || m.Digest != c.config.Nonce {
 		return
 	}
-	if !c.check(c.host.Verify(m.Statement, m.Vote) && (m.Number == 0 || c.certified(m, Commit))) {
+	if !c.check(m, c.host.Verify(m.Statement, m.Vote) && (m.Number == 0 || c.certified(m, Commit))) {
 		return
 	}
 	c.reported = append(c.reported, m.From)

@@ -150,7 +150,7 @@ func (n *node) drive() {
 	for {
 		n.Advance()
 		out := n.Take()
-		n.rejected += out.Rejected
+		n.rejected += len(out.Rejected)
 		if len(out.Save) > 0 {
 			n.disk, n.saved = append(n.disk, out.Save...), len(n.decisions)
 		}
