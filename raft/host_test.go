@@ -227,3 +227,26 @@ type unreadableStorage struct {
 }
 
 func (u unreadableStorage) Load() (raft.State, error) { return raft.State{}, u.err }
+
+func TestLeadersOfACrashedHostSpread(t *testing.T) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t, hosts := w.T(), map[string]*raft.Host{}
+		for _, name := range abc {
+			hosts[name] = startGroups(w, name, 60, 0, raft.Config{Voters: abc})
+			defer hosts[name].Close()
+		}
+		time.Sleep(3 * time.Second)
+		for n := range hosts["a"].Nodes() {
+			require.NoError(t, n.TransferLeadership(t.Context(), "a"))
+		}
+		time.Sleep(time.Second)
+		w.Crash("a")
+		time.Sleep(raft.DefaultElection * 5 / 4) // too short for a second election
+		leaders := map[string]int{}
+		for n := range hosts["b"].Nodes() {
+			leaders[n.Status().Leader]++
+		}
+		require.Equal(t, 60, leaders["b"]+leaders["c"])
+		require.InDelta(t, 30, leaders["b"], 15)
+	})
+}

@@ -282,7 +282,7 @@ func (c *Core) handleMessage(m *Message) {
 		if c.role == Leader {
 			return // a term has one leader, so the sender is not a node of this group
 		}
-		c.setLeader(m.From)
+		c.setLeader(m.From, m.Group)
 		if m.Group != c.group && m.Group != 0 && c.group != 0 {
 			// The first registry was not committed, and this leader has another one.
 			c.truncateConflict(c.registries[c.registryAt(c.commitIndex)+1].index)
@@ -355,12 +355,13 @@ func (c *Core) becomeFollower(term uint64, leader string) {
 	c.leader = ""
 	c.ackPending = false
 	if leader != "" {
-		c.setLeader(leader)
+		c.setLeader(leader, c.group)
 	}
 }
 
-// setLeader makes this node a follower of the leader of this term.
-func (c *Core) setLeader(name string) {
+// setLeader makes this node a follower of the leader of this term. group is the id that the
+// leader has sent, because a node with an empty log does not have it yet.
+func (c *Core) setLeader(name string, group uint64) {
 	if c.role != Follower {
 		c.becomeFollower(c.term, "")
 	}
@@ -372,7 +373,7 @@ func (c *Core) setLeader(name string) {
 	c.ackPending, c.ackRound = false, 0 // the rounds of another leader mean nothing to this one
 	c.OfferedSnapshot = SnapshotInfo{}
 	c.votesWithoutLeader = 0
-	c.electionTimeout = c.electionTimeoutFor(name)
+	c.electionTimeout = c.electionTimeoutFor(name, group)
 }
 
 // send adds a message to Messages. If the message depends on a term or a vote that is not

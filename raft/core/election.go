@@ -220,16 +220,19 @@ func (c *Core) votingDisk(name string) uint64 {
 // electionTimeoutFor returns how long this node waits for a message from a leader before
 // it starts an election.
 //
-// The followers of one leader have different timeouts, in the order of their names. So
-// the first one usually wins before the next one starts, and votes are not split. If that
-// fails, the following timeouts are random (section 3.4).
-func (c *Core) electionTimeoutFor(leader string) time.Duration {
+// The followers of one leader have different timeouts. So the first one usually wins before
+// the next one starts, and votes are not split. If that fails, the following timeouts are
+// random (section 3.4). The id of the group chooses the first follower, so that the leaders
+// of a host that crashes spread over the other hosts.
+func (c *Core) electionTimeoutFor(leader string, group uint64) time.Duration {
 	voters := c.Membership().Voters
 	at, _ := slices.BinarySearch(voters, leader)
 	self, found := slices.BinarySearch(voters, c.config.ID)
 	rank := len(voters)
 	if found {
-		rank = (self - at - 1 + len(voters)) % len(voters)
+		followers := max(len(voters)-1, 1)
+		afterLeader := (self - at - 1 + len(voters)) % len(voters)
+		rank = (afterLeader + int(group%uint64(followers))) % followers
 	}
 	slot := c.config.Election / 8
 	begin := c.config.Election + c.config.Election/32 + time.Duration(min(rank, 6))*slot
