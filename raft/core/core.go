@@ -108,7 +108,8 @@ type Core struct {
 
 	// registries are those in the log, in order, like memberships. See disks.go.
 	registries []registryEntry
-	registered bool // of a leader: its own disk counts
+	registered bool   // of a leader: its own disk counts
+	otherGroup uint64 // the id of a group that does not continue the backup of this node
 
 	config             Config
 	random             *draw.Stream
@@ -260,6 +261,9 @@ func (c *Core) handleMessage(m *Message) {
 		if p := c.peer(m.From); p != nil {
 			p.otherGroup = true
 		}
+		return
+	case c.contradictsBackup(m):
+		c.refuseGroupOf(m)
 		return
 	case c.isOtherGroup(m):
 		if m.Kind != MsgVote { // a candidate already got this reply to its pre-vote request

@@ -168,7 +168,7 @@ func (c *Core) isOtherHistory(group uint64) bool {
 	switch {
 	case group == c.group || group == 0:
 		return false
-	case c.committedGroup() != 0:
+	case c.committedGroup() != 0, group == c.otherGroup:
 		return true
 	}
 	return c.hasLogWithoutRegistry() && group>>adoptedShift != adoptedMark

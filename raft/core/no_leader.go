@@ -21,28 +21,42 @@ func (c *Core) MissingVoters() []string { return c.noLeader.missing }
 // It is empty if there are none.
 func (c *Core) NoLeaderReason() string { return c.noLeader.reason }
 
+// missingVoters are the voters that do not count, by cause.
+type missingVoters struct {
+	silent, newDisk, otherGroup []string
+
+	groupExists bool // the group has had a leader
+	emptyLogs   int  // other voters with an empty log; counted only if this node has one, too
+}
+
 // diagnoseNoLeader looks at the answers to the last pre-vote requests.
-func (c *Core) diagnoseNoLeader() (r noLeaderReport) {
-	var silent, otherGroup, newDisk []string
-	groupExists := !c.isNewGroup()
+func (c *Core) diagnoseNoLeader() noLeaderReport {
+	m := missingVoters{groupExists: !c.isNewGroup()}
 	for _, p := range c.peers {
+		refusedWithData := p.vote == voteRefused && p.hasCommittedEntries
 		switch {
 		case !c.Membership().IsVoter(p.name):
 		case p.otherGroup:
-			otherGroup = append(otherGroup, p.name)
+			m.otherGroup = append(m.otherGroup, p.name)
 		case p.vote == voteUnknown:
-			silent = append(silent, p.name)
-		case c.isNewGroup() && c.log.last() >= restoredIndex && p.vote == voteRefused && p.hasCommittedEntries:
-			otherGroup = append(otherGroup, p.name) // it was not restored from the backup
-		case c.isNewGroup():
-			groupExists = groupExists || p.vote == voteRefused && p.hasCommittedEntries && c.log.last() == 0
-		case p.disk != c.registeredDisk(p.name):
-			newDisk = append(newDisk, p.name)
+			m.silent = append(m.silent, p.name)
+		case c.isNewGroup() && c.log.last() >= restoredIndex && refusedWithData:
+			m.otherGroup = append(m.otherGroup, p.name) // it was not restored from the backup
+		case c.log.last() == 0 && refusedWithData:
+			m.groupExists = true
+		case c.log.last() == 0 && p.vote == voteGranted:
+			m.emptyLogs++
+		case !c.isNewGroup() && p.disk != c.registeredDisk(p.name):
+			m.newDisk = append(m.newDisk, p.name)
 		}
 	}
-	if groupExists && !c.Registered() {
-		newDisk = append(newDisk, c.config.ID)
+	if m.groupExists && !c.Registered() {
+		m.newDisk = append(m.newDisk, c.config.ID)
 	}
+	return c.reportMissing(m)
+}
+
+func (c *Core) reportMissing(m missingVoters) (r noLeaderReport) {
 	var reasons []string
 	add := func(reason string, names []string) {
 		if len(names) > 0 {
@@ -50,24 +64,41 @@ func (c *Core) diagnoseNoLeader() (r noLeaderReport) {
 			r.missing = append(r.missing, names...)
 		}
 	}
-	add("voters do not answer", silent)
-	add("voters have new disks, which do not count yet", newDisk)
-	add(fmt.Sprintf("voters belong to another group than %q", c.Membership().Voters), otherGroup)
+	add("voters do not answer", m.silent)
+	add("voters have new disks, which do not count yet", m.newDisk)
+	add(fmt.Sprintf("voters belong to another group than %q", c.Membership().Voters), m.otherGroup)
 	if len(reasons) == 0 {
 		return r
 	}
-	advice := "if a majority of the disks is lost for good, use Recover"
-	switch n := len(c.Membership().Voters); {
-	case !groupExists:
-		advice = fmt.Sprintf("the first leader needs %d of %d voters, so start them for the same group, or use Recover", bootstrapQuorum(n), n)
-	case c.votersWithData(r.missing) > n/2:
-		advice = "the other voters are a majority, so if this node was removed, add it again"
-	case c.Registered() && len(newDisk) > 0:
-		advice = "if they were restored from a backup, restore this node, too; " + advice
-	}
 	slices.Sort(r.missing)
-	r.reason = strings.Join(append(reasons, advice), "; ")
+	r.reason = strings.Join(append(reasons, c.advice(m, r.missing)), "; ")
 	return r
+}
+
+// advice tells an operator what to do. Recover loses data, so advice names it only if the voters
+// that may still have their disks are no majority.
+func (c *Core) advice(m missingVoters, missing []string) string {
+	const useRecover = "if a majority of the disks is lost for good, use Recover"
+	n := len(c.Membership().Voters)
+	majorityIsNew := len(m.newDisk)+m.emptyLogs > n/2
+	switch {
+	case c.hasOnlyBackup() && len(m.otherGroup) > 0:
+		return "this node was started from a backup that they do not continue, so restore them from it, too, " +
+			"or start this node with an empty storage and without the backup"
+	case !m.groupExists:
+		return fmt.Sprintf("the first leader needs %d of %d voters, so start them for the same group", bootstrapQuorum(n), n)
+	case c.votersWithData(missing) > n/2:
+		return "the other voters are a majority, so if this node was removed, add it again"
+	case majorityIsNew && c.Registered():
+		return "if they were restored from a backup, restore this node, too; " + useRecover
+	case majorityIsNew:
+		return useRecover
+	case len(m.silent) > 0:
+		return "start the voters that do not answer, or repair the network"
+	case len(m.otherGroup) > 0:
+		return "find out which storages have your data, and start the other nodes with empty ones"
+	}
+	return "the other voters have to elect a leader first"
 }
 
 // votersWithData counts the other voters that have refused their vote, have committed entries, and
