@@ -57,7 +57,6 @@ const (
 type durableState struct {
 	machine DurableStateMachine
 	applied uint64 // the machine had the commands up to here when the node started
-	due     uint64 // the index for the next Checkpoint; 0 if none. Guarded by Node.mu.
 }
 
 // loadDurableState asks the machine what it has applied.

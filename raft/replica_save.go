@@ -7,14 +7,13 @@ import (
 
 // A saver gives batches to the Storage, one at a time. Everything that arrives while a batch
 // is being saved goes into the next one. Without work, its goroutine waits until the next tick
-// and then ends, because a new goroutine for each batch would have to grow its stack. Node.mu
+// and then ends, because a new goroutine for each batch would have to grow its stack. replica.mu
 // guards all fields.
 type saver struct {
-	run       func() // Node.runSaver, stored so that starting it does not allocate
-	running   bool
-	parked    bool      // the goroutine waits for wake
-	wake      chan bool // true: there is work; false: end
-	compactTo uint64    // Storage.Compact is to be called with this index; 0: no call
+	run     func() // replica.runSaver, stored so that starting it does not allocate
+	running bool
+	parked  bool      // the goroutine waits for wake
+	wake    chan bool // true: there is work; false: end
 }
 
 // unpark lets a waiting goroutine work or end, and reports whether there was one.
@@ -28,9 +27,9 @@ func (s *saver) unpark(work bool) bool {
 }
 
 // startSaver starts the goroutine if there is something to save. The caller holds mu.
-func (n *Node) startSaver() {
+func (n *replica) startSaver() {
 	s := &n.saver
-	if !s.running && (n.core.HasBatch() || s.compactTo > 0) {
+	if !s.running && (n.core.HasBatch() || n.retention.compactTo > 0) {
 		s.running = true
 		if !s.unpark(true) {
 			n.workers.Add(1)
@@ -40,7 +39,7 @@ func (n *Node) startSaver() {
 }
 
 // runSaver saves until there is nothing left to save.
-func (n *Node) runSaver() {
+func (n *replica) runSaver() {
 	defer n.workers.Done()
 	returned := false
 	defer func() {
@@ -59,25 +58,27 @@ func (n *Node) runSaver() {
 			n.finishSave(n.config.Storage.Save(batch))
 		}
 		if compactTo > 0 {
-			n.logCompactError(compactTo, n.config.Storage.Compact(compactTo))
+			if err := n.config.Storage.Compact(compactTo); err != nil {
+				n.log.add(slog.LevelWarn, "the storage could not compact the log", slog.Uint64("index", compactTo), slog.Any("error", err))
+			}
 		}
 	}
 }
 
 // nextToSave returns the arguments for the next calls of Save and Compact. If there are
 // none, the goroutine has to wait for wake.
-func (n *Node) nextToSave(wake chan bool) (batch Batch, hasBatch bool, compactTo uint64) {
+func (n *replica) nextToSave(wake chan bool) (batch Batch, hasBatch bool, compactTo uint64) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	s := &n.saver
-	if n.closed || n.failure != nil || !n.core.HasBatch() && s.compactTo == 0 {
+	if n.closed || n.failure != nil || !n.core.HasBatch() && n.retention.compactTo == 0 {
 		s.running, s.parked, s.wake = false, true, wake
 		if n.checkRunning() != nil {
 			s.unpark(false)
 		}
 		return Batch{}, false, 0
 	}
-	compactTo, s.compactTo = s.compactTo, 0
+	compactTo, n.retention.compactTo = n.retention.compactTo, 0
 	batch, hasBatch = n.core.NextBatch()
 	//lint:ignore SA1019 a Storage may still read it
 	batch.Restart = batch.ResetTo
@@ -85,7 +86,7 @@ func (n *Node) nextToSave(wake chan bool) (batch Batch, hasBatch bool, compactTo
 }
 
 // finishSave tells the core that the batch is saved, or stops the node after an error.
-func (n *Node) finishSave(err error) {
+func (n *replica) finishSave(err error) {
 	now := n.lock()
 	defer n.flushAndUnlock(now, nil)
 	switch {
@@ -96,13 +97,4 @@ func (n *Node) finishSave(err error) {
 		n.core.Saved(now)
 		n.stats.Saves++
 	}
-}
-
-func (n *Node) logCompactError(index uint64, err error) {
-	if err == nil {
-		return
-	}
-	now := n.lock()
-	n.log(slog.LevelWarn, "the storage could not compact the log", slog.Uint64("index", index), slog.Any("error", err))
-	n.flushAndUnlock(now, nil)
 }

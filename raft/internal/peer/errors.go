@@ -1,0 +1,38 @@
+package peer
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/parley-go/parley/raft/core"
+)
+
+// Dropped wraps an error in ErrDropped.
+func Dropped(why error) error { return fmt.Errorf("%w: %w", ErrDropped, why) }
+
+// Uncertain wraps an error in ErrUncertain.
+func Uncertain(why error) error { return fmt.Errorf("%w: %w", ErrUncertain, why) }
+
+// Refused wraps an error in ErrDropped and ErrRefused.
+func Refused(why error) error { return fmt.Errorf("%w: %w: %w", ErrDropped, ErrRefused, why) }
+
+// ErrLeaderChanged means that another node is the leader now. The caller can try again at
+// once.
+var ErrLeaderChanged = Dropped(core.ErrNotLeader)
+
+// ErrQuery means that Querier.Query has returned an error.
+var ErrQuery = errors.New("raft: query failed")
+
+// Package raft exports and documents these errors.
+var (
+	ErrDropped           = errors.New("raft: command dropped")
+	ErrUncertain         = errors.New("raft: outcome of the command unknown")
+	ErrOverloaded        = errors.New("raft: overloaded")
+	ErrTooLarge          = errors.New("raft: command too large")
+	ErrRefused           = errors.New("raft: refused")
+	ErrClosed            = errors.New("raft: closed")
+	ErrMembershipChanged = errors.New("raft: the membership has changed")
+	ErrSessionExpired    = errors.New("raft: session expired")
+	ErrResultDropped     = errors.New("raft: command applied, its result dropped")
+	ErrNoSnapshot        = errors.New("raft: no snapshot")
+)

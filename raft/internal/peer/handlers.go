@@ -1,0 +1,61 @@
+package peer
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/parley-go/parley/raft/core"
+)
+
+// Handlers has one function for each request. All of them must be set. Their byte slices refer to
+// the body of the request.
+type Handlers struct {
+	Propose     func(ctx context.Context, from string, p Forwarded) (result []byte, err error)
+	ReadIndex   func(ctx context.Context) (ReadIndex, error)
+	Transfer    func(ctx context.Context, to string) error
+	Reconfigure func(ctx context.Context, m core.Membership) error
+	Piece       func(from string, p PieceRequest) (response []byte, err error)
+	Leader      func(ctx context.Context, lowestTerm uint64) (Leader, error)
+	Query       func(ctx context.Context, query []byte) (answer []byte, err error)
+	Report      func() Report
+}
+
+// Handle calls the function for a request, and returns the arguments for AppendResponse.
+func (h *Handlers) Handle(ctx context.Context, from string, q *Request) (result []byte, err error) {
+	switch q.Op {
+	case OpPropose:
+		return h.Propose(ctx, from, Forwarded{Kind: q.Kind, Data: q.Data, Term: q.Term, Incarnation: q.Incarnation, Seq: q.Seq})
+	case OpRead:
+		read, err := h.ReadIndex(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return read.encode(), nil
+	case OpTransfer:
+		return nil, h.Transfer(ctx, string(q.Data))
+	case OpReconfigure:
+		m, err := decodeReconfigure(q.Data)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", core.ErrMembership, err)
+		}
+		return nil, h.Reconfigure(ctx, m)
+	case OpSnapshot:
+		return h.Piece(from, PieceRequest{Index: q.Index, Term: q.Term, Offset: q.Offset})
+	case OpLeader:
+		lowest, size := binary.Uvarint(q.Data)
+		if size <= 0 {
+			return nil, ErrMalformed
+		}
+		leader, err := h.Leader(ctx, lowest)
+		if err != nil {
+			return nil, err
+		}
+		return leader.encode(), nil
+	case OpQuery:
+		return h.Query(ctx, q.Data)
+	case OpReport:
+		return h.Report().Append(nil), nil
+	}
+	return nil, ErrMalformed // Request.Decode accepts no other request
+}

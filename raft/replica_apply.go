@@ -1,0 +1,180 @@
+package raft
+
+import (
+	"fmt"
+
+	"github.com/parley-go/parley/raft/core"
+	"github.com/parley-go/parley/raft/internal/peer"
+	"github.com/parley-go/parley/raft/internal/waiters"
+)
+
+// maxApplyBytes is the size of the entries that the node applies in one batch.
+const maxApplyBytes = 1 << 20
+
+// An applier gives committed entries to the state machine, in batches. It has a goroutine
+// while there are entries to apply.
+type applier struct {
+	run func() // replica.runApplier, stored so that starting it does not allocate
+
+	// Guarded by replica.mu. Only the goroutine writes index.
+	running         bool
+	index           uint64        // of the last applied entry
+	toRestore       *SnapshotInfo // a snapshot from the leader that replaces the state; nil if none
+	checkpointDue   uint64        // the index for the next DurableStateMachine.Checkpoint; 0 if none
+	writingSnapshot bool
+	snapshotCallers []chan error // callers of Node.Snapshot that wait for the next snapshot
+
+	// Used only by the goroutine.
+	waiters  []*waiters.Waiter // for entries of the batch
+	notified int               // waiters[:notified] have their results
+}
+
+// mustTakeSnapshot reports whether there are callers of Node.Snapshot. While another
+// snapshot is being written, they wait, because it may lack the latest commands.
+func (a *applier) mustTakeSnapshot() bool {
+	return len(a.snapshotCallers) > 0 && !a.writingSnapshot
+}
+
+// failSnapshotCallers returns an error to the callers of Node.Snapshot. The caller holds
+// mu.
+func (a *applier) failSnapshotCallers(reason error) {
+	for _, c := range a.snapshotCallers {
+		c <- reason
+	}
+	a.snapshotCallers = nil
+}
+
+// applyLimit returns the last entry that may be applied. A state on disk must not get ahead of the
+// saved log, because a restart rebuilds the sessions from the log. The caller holds mu.
+func (n *replica) applyLimit() uint64 {
+	if n.machine.durable.machine != nil {
+		return min(n.core.CommitIndex(), n.core.SavedIndex())
+	}
+	return n.core.CommitIndex()
+}
+
+// startApplier starts the goroutine if there is something to apply. The caller holds mu.
+func (n *replica) startApplier() {
+	a := &n.applier
+	if !a.running && n.failure == nil && (n.applyLimit() > a.index || a.toRestore != nil || a.checkpointDue > 0 || a.mustTakeSnapshot()) {
+		a.running = true
+		n.workers.Add(1)
+		go a.run()
+	}
+}
+
+// runApplier applies entries until there are none.
+func (n *replica) runApplier() {
+	defer n.workers.Done()
+	returned := false
+	defer func() {
+		if !returned {
+			n.failAfterGoexit("the state machine")
+			n.notifyWaiters(nil, ErrFailed)
+		}
+	}()
+	for {
+		work := n.nextToApply()
+		entries := work.entries
+		switch {
+		case work.checkpoint > 0:
+			if err := n.machine.durable.checkpoint(work.checkpoint); err != nil {
+				n.recordApplied(nil, err)
+			}
+			continue
+		case work.restore != nil:
+			n.installSnapshot(*work.restore)
+			continue
+		case work.snapshot:
+			n.takeSnapshot()
+			continue
+		case len(entries) == 0:
+			returned = true
+			return
+		}
+		err := n.machine.applyBatch(entries)
+		n.recordApplied(entries, err)
+		n.notifyWaiters(entries, err)
+		if err == nil && n.machine.countTowardSnapshot(entries) {
+			n.takeSnapshot()
+		}
+	}
+}
+
+// applyWork is the next step of the applier. The first field that is set counts.
+type applyWork struct {
+	checkpoint uint64 // for DurableStateMachine.Checkpoint
+	restore    *SnapshotInfo
+	snapshot   bool // take a snapshot
+	entries    []Entry
+}
+
+// nextToApply returns the next work. If it is empty, the goroutine has to end.
+func (n *replica) nextToApply() applyWork {
+	a := &n.applier
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if index := a.checkpointDue; index > 0 && n.failure == nil { // also during Close, to spare the next start a Restore
+		a.checkpointDue = 0
+		return applyWork{checkpoint: index}
+	}
+	if n.closed || n.failure != nil {
+		a.running = false
+		return applyWork{}
+	}
+	if a.toRestore != nil || a.mustTakeSnapshot() {
+		return applyWork{restore: a.toRestore, snapshot: true}
+	}
+	entries := n.core.Entries(a.index+1, n.applyLimit(), maxApplyBytes)
+	if len(entries) == 0 {
+		a.running = false
+		return applyWork{}
+	}
+	last := &entries[len(entries)-1]
+	a.waiters, a.notified = n.waiters.TakeProposed(last.Index, last.Term, a.waiters[:0]), 0
+	return applyWork{entries: entries}
+}
+
+// recordApplied updates the state of the node after a batch.
+func (n *replica) recordApplied(entries []Entry, err error) {
+	now := n.lock()
+	if err != nil {
+		n.fail(err)
+		n.flushAndUnlock(now, nil)
+		return
+	}
+	last := &entries[len(entries)-1]
+	n.setApplied(last.Index)
+	n.unapplied -= core.SizeOf(entries)
+	n.stats.Applied += uint64(len(entries))
+	n.mu.Unlock()
+}
+
+// failAfterGoexit stops the node because the code of the user has called runtime.Goexit or
+// has panicked.
+func (n *replica) failAfterGoexit(what string) {
+	now := n.lock()
+	n.fail(fmt.Errorf("raft: %s ended the goroutine that called it", what))
+	n.flushAndUnlock(now, nil)
+}
+
+var errReplaced = fmt.Errorf("%w: a new leader did not have it", ErrDropped)
+
+// notifyWaiters returns the results of a batch to the callers.
+func (n *replica) notifyWaiters(entries []Entry, err error) {
+	a := &n.applier
+	for a.notified < len(a.waiters) {
+		w := a.waiters[a.notified]
+		a.notified++
+		if err != nil {
+			w.Finish(nil, peer.Uncertain(ErrFailed))
+			continue
+		}
+		at := w.Index - entries[0].Index
+		if at >= uint64(len(entries)) || entries[at].Term != w.Term {
+			w.Finish(nil, errReplaced)
+			continue
+		}
+		w.Finish(n.machine.result(at))
+	}
+}

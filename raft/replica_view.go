@@ -1,0 +1,107 @@
+package raft
+
+import (
+	"context"
+	"time"
+
+	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/raft/core"
+	"github.com/parley-go/parley/raft/internal/peer"
+)
+
+// A view is the state of a replica at one moment. The Node decides from views, so all fields that
+// one decision reads belong together. The slices of the membership must not be changed.
+type view struct {
+	role               core.Role
+	term               uint64
+	leader, transferee string
+	silence            time.Duration // since the last message of a leader
+
+	commit, saved, last uint64 // indexes in the log
+
+	membership      Membership
+	membershipIndex uint64
+	changing        bool // a membership change is in progress
+	founded         bool // the id of the group is committed
+	registered      bool // the disk of this node counts for majorities
+
+	ended       error           // the result of checkRunning
+	unavailable error           // the result of replica.unavailable
+	changed     <-chan struct{} // is closed at the next change of the published state
+}
+
+// commitIndexInTerm returns the commit index if this node is the leader of the term, and
+// 0 otherwise.
+func (v view) commitIndexInTerm(term uint64) uint64 {
+	if v.role != core.Leader || v.term != term {
+		return 0
+	}
+	return v.commit
+}
+
+// view returns the present state.
+func (n *replica) view() view {
+	now := n.lock()
+	defer n.mu.Unlock()
+	c := n.core
+	return view{
+		role: c.Role(), term: c.Term(), leader: c.Leader(), transferee: c.Transferee(),
+		commit: c.CommitIndex(), saved: c.SavedIndex(), last: c.LastIndex(), silence: now - c.LastContact(),
+		membership: c.Membership(), membershipIndex: c.MembershipIndex(), changing: c.MembershipChanging(),
+		founded: n.published.founded, registered: c.Registered(),
+		ended: n.checkRunning(), unavailable: n.unavailable(), changed: n.changed.Next(),
+	}
+}
+
+// hasProposers reports whether a caller still waits for a command in the log.
+func (n *replica) hasProposers() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.waiters.HasProposers()
+}
+
+// waitFor waits until changed, which is from a view, is closed, but at most for a heartbeat
+// interval. It returns an error if ctx ends.
+func (n *replica) waitFor(ctx context.Context, changed <-chan struct{}) error {
+	timer := time.NewTimer(n.config.Heartbeat)
+	defer timer.Stop()
+	select {
+	case <-ctx.Done():
+		return contexterror.Of(ctx)
+	case <-changed:
+	case <-timer.C:
+	}
+	return nil
+}
+
+// waitUntil waits until check returns true, and returns the error of check. It calls check after
+// every change of the published state, without mu.
+func (n *replica) waitUntil(ctx context.Context, check func(view) (done bool, err error)) error {
+	for {
+		v := n.view()
+		done, err := check(v)
+		if done {
+			return err
+		}
+		if v.unavailable != nil {
+			return peer.Uncertain(v.unavailable)
+		}
+		select {
+		case <-v.changed:
+		case <-ctx.Done():
+			return peer.Uncertain(n.explainWait(ctx, "the change is not complete"))
+		}
+	}
+}
+
+// poll waits until done returns true or the node has ended. It calls done without mu. Polling
+// keeps all signalling out of the path of a command.
+func (n *replica) poll(ctx context.Context, waitingFor string, done func(view) bool) error {
+	for v := n.view(); v.ended == nil && !done(v); v = n.view() {
+		if wait.Sleep(ctx, min(n.config.Heartbeat, DefaultHeartbeat)/8) != nil {
+			return n.explainWait(ctx, waitingFor)
+		}
+	}
+	return nil
+}
