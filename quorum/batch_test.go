@@ -23,6 +23,8 @@ type measuredTransport struct {
 	*traffic
 }
 
+func (m measuredTransport) Unwrap() transport.Transport { return m.Transport }
+
 type traffic struct {
 	mu             sync.Mutex
 	calls, largest int

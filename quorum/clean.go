@@ -7,6 +7,7 @@ import (
 
 	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/quorum/internal/hashtree"
+	"github.com/parley-go/parley/quorum/internal/parallel"
 	"github.com/parley-go/parley/quorum/internal/placement"
 )
 
@@ -16,6 +17,7 @@ type cleaner struct {
 	state    *stateKeeper
 	records  *records
 	newRound func(keyRequest) *round
+	order    parallel.Order
 	stats    *counters
 
 	last core.CleanFinished // of the last complete pass
@@ -81,7 +83,7 @@ func (c *cleaner) removeRecords(ctx context.Context, s *core.State) (result core
 func (c *cleaner) removePurged(ctx context.Context, s *core.State) error {
 	for page, err := range c.records.index.Ended(s.Marks().Purged) {
 		page = slices.DeleteFunc(page, func(e hashtree.Entry) bool { return !s.View().Owns(e.Key) })
-		removeErr := inParallel(page, func(_ int, e hashtree.Entry) error { return c.removeIfPurged(ctx, s.Marks(), e.Key) })
+		removeErr := parallel.Each(page, func(_ int, e hashtree.Entry) error { return c.removeIfPurged(ctx, s.Marks(), e.Key) })
 		if err := errors.Join(err, removeErr, ctx.Err()); err != nil {
 			return err
 		}
@@ -110,7 +112,7 @@ func (c *cleaner) removeIfPurged(ctx context.Context, marks core.Marks, key stri
 func (c *cleaner) handOverForeign(ctx context.Context, v *placement.View) (keptAny bool, err error) {
 	for page, err := range hashtree.Pages(c.records.index, v.Foreign) {
 		kept := make([]bool, len(page))
-		handOverErr := callInParallel(page, func(i int, e hashtree.Entry) (err error) {
+		handOverErr := parallel.EachInOrder(c.order, page, func(i int, e hashtree.Entry) (err error) {
 			kept[i], err = c.handOver(ctx, v, e.Key)
 			return err
 		})

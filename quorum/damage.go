@@ -12,6 +12,7 @@ import (
 
 	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/quorum/internal/hashtree"
+	"github.com/parley-go/parley/quorum/internal/parallel"
 	"github.com/parley-go/parley/quorum/internal/placement"
 )
 
@@ -115,12 +116,13 @@ type healer struct {
 	records  *records
 	newRound func(keyRequest) *round
 	merge    func(a, b Record) (Record, error)
+	order    parallel.Order
 	timeout  time.Duration
 }
 
 // healAll returns an error if a damaged record remains.
 func (h *healer) healAll(ctx context.Context) error {
-	err := callInParallel(h.records.damaged.sorted(), func(_ int, key string) error { return h.heal(ctx, key) })
+	err := parallel.EachInOrder(h.order, h.records.damaged.sorted(), func(_ int, key string) error { return h.heal(ctx, key) })
 	return errors.Join(h.records.damaged.err(), err)
 }
 

@@ -15,6 +15,7 @@
 //	err = store.Ready(ctx)
 //	version, err := store.Put(ctx, "user:42", value, quorum.Version{})
 //	result, err := store.Get(ctx, "user:42")
+//	value, found := result.Newest()
 //
 // [Store.PutUntil] writes a value that expires, [Store.List] lists keys by prefix, and
 // [Store.Export] and [Store.Import] move all values to another cluster.

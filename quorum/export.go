@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/quorum/internal/parallel"
 )
 
 // An export is exportMagic, a byte with its format, and frames. A frame has the length of its
@@ -48,7 +49,7 @@ func (s *Store) Export(ctx context.Context, w io.Writer) (keys int, err error) {
 			return keys, err
 		}
 		bodies := make([][]byte, len(page))
-		if err := callInParallel(page, func(i int, key string) (err error) {
+		if err := parallel.EachInOrder(s.order, page, func(i int, key string) (err error) {
 			bodies[i], err = s.exportKey(ctx, key)
 			return err
 		}); err != nil {
@@ -103,7 +104,7 @@ func (s *Store) Import(ctx context.Context, r io.Reader) (keys int, err error) {
 		if page, done, err = frames.readPage(); err != nil {
 			return keys, err
 		}
-		if err := callInParallel(page, func(_ int, e exportedValue) error { return s.importValue(ctx, e) }); err != nil {
+		if err := parallel.EachInOrder(s.order, page, func(_ int, e exportedValue) error { return s.importValue(ctx, e) }); err != nil {
 			return keys, err
 		}
 		keys += len(page)

@@ -28,6 +28,8 @@ type faultyTransport struct {
 	largest atomic.Int64    // bytes of the largest request or reply
 }
 
+func (f *faultyTransport) Unwrap() transport.Transport { return f.Transport }
+
 // set sets the nodes to which calls fail, and those to which they hang.
 func (f *faultyTransport) set(fails, hangs []string) {
 	f.mu.Lock()
@@ -97,6 +99,8 @@ type writeBlocker struct {
 	transport.Transport
 	enabled atomic.Bool
 }
+
+func (f *writeBlocker) Unwrap() transport.Transport { return f.Transport }
 
 func (f *writeBlocker) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
 	if f.enabled.Load() && request[1] == putRecord {

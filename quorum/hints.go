@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/parley-go/parley/quorum/internal/parallel"
 	"github.com/parley-go/parley/quorum/internal/placement"
 )
 
@@ -109,7 +110,7 @@ func (s *Siblings) deliverHints(context.Context) error {
 	var err error
 	for batch := range slices.Chunk(keys, maxBatch) {
 		failures := make([][]string, len(batch))
-		err = cmp.Or(err, callInParallel(batch, func(i int, key string) (err error) {
+		err = cmp.Or(err, parallel.EachInOrder(s.order, batch, func(i int, key string) (err error) {
 			failures[i], err = s.deliverHint(key, failed)
 			return err
 		}))

@@ -19,6 +19,8 @@ type format2Only struct {
 	refused *atomic.Int64
 }
 
+func (f format2Only) Unwrap() transport.Transport { return f.Transport }
+
 func (f format2Only) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
 	if f.old.Load() && request[0] > 2 {
 		f.refused.Add(1)

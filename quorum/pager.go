@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/parley-go/parley/quorum/internal/parallel"
 )
 
 // maxWindow limits the pages that are on their way from one peer, to about 4 MiB.
@@ -13,6 +15,7 @@ const maxWindow = 64
 // A pager decides how many pages a node asks for at once. The window grows until the replies
 // begin to wait for each other, so it fills a long link and does not overrun a narrow one.
 type pager struct {
+	order     parallel.Order
 	window    int
 	perPage   int           // questions whose answers are expected to fill a page
 	roundTrip time.Duration // of a small call
@@ -34,7 +37,7 @@ func askForPages[Q, A any](ctx context.Context, p *pager, questions []Q, ask fun
 	n := min(len(questions), p.capacity())
 	pages := slices.Collect(slices.Chunk(questions[:n], p.perPage))
 	replies, began := make([][]A, len(pages)), time.Now()
-	err = callInParallel(pages, func(i int, page []Q) error {
+	err = parallel.EachInOrder(p.order, pages, func(i int, page []Q) error {
 		reply, err := ask(ctx, page)
 		if err != nil {
 			return err

@@ -232,6 +232,8 @@ type writeRecorder struct {
 	writes chan []byte
 }
 
+func (r *writeRecorder) Unwrap() transport.Transport { return r.Transport }
+
 func (r *writeRecorder) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
 	if request[1] == putRecord || request[1] == repairRecord {
 		r.writes <- bytes.Clone(request)

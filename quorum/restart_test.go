@@ -280,6 +280,8 @@ type laterCopies struct {
 	copies chan struct{}
 }
 
+func (l *laterCopies) Unwrap() transport.Transport { return l.Transport }
+
 func (l *laterCopies) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
 	switch request[1] {
 	case getRecord:
@@ -316,6 +318,8 @@ type flakyTransport struct {
 	transport.Transport
 	calls atomic.Int64
 }
+
+func (f *flakyTransport) Unwrap() transport.Transport { return f.Transport }
 
 func (f *flakyTransport) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
 	if f.calls.Add(1)%2 == 0 {

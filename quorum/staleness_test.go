@@ -29,6 +29,8 @@ type delayingTransport struct {
 	delays atomic.Pointer[[3]messageDelays]
 }
 
+func (d *delayingTransport) Unwrap() transport.Transport { return d.Transport }
+
 func (d *delayingTransport) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
 	var there, back time.Duration
 	switch delays := d.delays.Load()[to[0]-'a']; request[1] {

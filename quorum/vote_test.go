@@ -18,6 +18,8 @@ type scriptedVotes struct {
 	deliver func(from, to string) bool
 }
 
+func (s scriptedVotes) Unwrap() transport.Transport { return s.Transport }
+
 func (s scriptedVotes) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
 	const requestVote = 11
 	if request[1] == requestVote && !s.deliver(s.Local(), to) {

@@ -1,8 +1,6 @@
 package quorum
 
 import (
-	"runtime"
-	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -18,20 +16,4 @@ func TestRetryDelayGrowsWithinLimits(t *testing.T) {
 		require.LessOrEqual(t, d, maxRetry)
 	}
 	require.Greater(t, retryDelay(20, random), minRetry)
-}
-
-func TestInParallelCallsForEachElementOrSaysWhyNot(t *testing.T) {
-	calls := make([]int, 3000)
-	require.ErrorIs(t, inParallel(calls, func(i, _ int) error {
-		calls[i]++
-		return ErrCorrupt
-	}), ErrCorrupt)
-	require.Equal(t, slices.Repeat([]int{1}, len(calls)), calls)
-
-	require.ErrorIs(t, inParallel(calls, func(i, _ int) error {
-		if i == 7 {
-			runtime.Goexit()
-		}
-		return nil
-	}), ErrExited)
 }
