@@ -30,28 +30,23 @@ build_kv() {
 	go -C "$tree/examples" build -o "$work/$1/kv" ./kv
 }
 
-# flags_in TREE prints the flags of the programs, as "examples/PROGRAM -FLAG".
-flags_in() {
-	(cd "$1" && grep -roE --include='*.go' --exclude='*_test.go' \
-		'\b(flag|flags|fs)\.((Bool|Duration|Float64|Int|Int64|String|Text|Uint|Uint64)?(Var|Func)?)\(([^",]+, )?"[^"]+"' examples) |
-		sed -E 's#^(examples/[^/]+)/[^:]*:.*"([^"]+)"$#\1 -\2#' | sort -u
-}
-
 # .ci/api-conflicts lists the names in which two releases contradict each other.
 step_api() {
 	has_history || return 0
 	local release m
 	go -C tools build -o "$bin/" ./apidiff
+	.ci/operator-names . >"$work/names"
 	for release in $releases; do
 		unpack "$release"
-		comm -23 <(flags_in "$tree") <(flags_in .) | sed 's/$/: removed/' >"$work/changes"
+		.ci/operator-names "$tree" >"$work/released-names"
+		comm -23 "$work/released-names" "$work/names" | sed 's/$/: removed/' >"$work/changes"
 		for m in . $(cd "$tree" && find . -mindepth 3 -name go.mod ! -path './bench/*' | sed 's#/go.mod$##'); do
 			"$bin/apidiff" "$(go list -m)" "$tree/$m" "$top/$m" >>"$work/changes"
 		done
 		if sed "s/^/$release /" "$work/changes" | grep -vxFf .ci/api-conflicts; then
 			return 1
 		fi
-		echo "ok the API and the flags of $release"
+		echo "ok the API of $release, and its $(wc -l <"$work/released-names") names for operators"
 	done
 }
 

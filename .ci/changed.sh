@@ -1,0 +1,91 @@
+# .ci/run changed: the checks of only those packages that a change can affect.
+
+# check_changes REV
+check_changes() {
+	git rev-parse -q --verify "$1^{commit}" >/dev/null || { echo "$1 is no commit" >&2; exit 2; }
+	{
+		git diff --name-only --no-renames "$1" --
+		git ls-files --others --exclude-standard
+	} >"$work/files"
+	if [ ! -s "$work/files" ]; then
+		echo "nothing has changed since $1; name an earlier commit to check committed changes"
+		exit 0
+	fi
+	find_affected_packages
+	echo "affected packages:"
+	cut -d ' ' -f 2 "$work/affected" | paste -sd ' ' | fold -sw 100
+	run_step format
+	run_step golden
+	if grep -qE '(^|/)go\.(mod|sum|work)$' "$work/files"; then run_step tidy; fi
+	if grep -q '^\.github/' "$work/files"; then run_step workflow; fi
+	run_step vet in_affected "$modules" vet
+	run_step lint with_more_memory in_affected "$modules" lint
+	run_step test test_affected
+	run_step race race_affected
+	run_step fuzz fuzz_changed
+	run_step api
+	echo
+	echo "Only the whole run has the tests of verify and bench, other platforms, stored data, upgrades and installs."
+}
+
+# find_affected_packages writes $work/affected with a line "MODULE FOLDER" for each package that has
+# changed, or whose code or tests import a package whose code has changed. The root package is always
+# among them, because its tests check all source files and documents.
+find_affected_packages() {
+	local file m
+	while read -r file; do
+		case $file in
+		*_test.go | */testdata/*) echo "tests $(package_of "$file")" ;;
+		go.mod | go.sum | */go.mod | */go.sum | */go.work) (cd "$(package_of "$file")" && go list -e -f 'code {{.Dir}}' ./...) ;;
+		*.md | .ci/* | .github/*) ;;
+		*) echo "code $(package_of "$file")" ;;
+		esac
+	done <"$work/files" >"$work/changed"
+	for m in $modules; do
+		go -C "$m" list -e -test -f "$m {{.Dir}}{{range .Deps}} {{.}}{{end}}" ./...
+	done >"$work/imports"
+	awk -v top="$top" -v library="$(go list -m)" '
+		FILENAME == ARGV[1] { changed[$2] = 1; if ($1 == "code") code[library substr($2, length(top) + 1)] = 1; next }
+		{
+			affected = $2 in changed || $2 == top
+			for (i = 3; i <= NF; i++) affected = affected || $i in code
+			if (affected) print $1, "." substr($2, length(top) + 1)
+		}' "$work/changed" "$work/imports" | sort -u >"$work/affected"
+}
+
+# package_of FILE prints the nearest folder that is a package or a module. A package can embed the
+# files in the folders below it. For a removed package, it prints the folder that it had.
+package_of() {
+	local folder
+	folder=$(dirname "$top/${1/\/testdata\/*//testdata}")
+	if [[ $1 != *.go || $1 = */testdata/* ]]; then
+		until compgen -G "$folder/*.go" >/dev/null || [ -f "$folder/go.mod" ]; do folder=$(dirname "$folder"); done
+	fi
+	echo "$folder"
+}
+
+# in_affected MODULES COMMAND... runs the command in each module, with its affected packages as
+# further arguments. It leaves out the folders that match $except.
+in_affected() {
+	local m folders
+	for m in $1; do
+		mapfile -t folders < <(awk -v m="$m" -v top="$top" -v except="${except:-^$}" \
+			'$1 == m && $2 !~ except { print top substr($2, 2) }' "$work/affected")
+		[ ${#folders[@]} = 0 ] || in_each "$m" "${@:2}" "${folders[@]}"
+	done
+}
+
+# As in the whole run, the adapters are tested only with the race detector.
+test_affected() { in_affected ". ./examples" go test; }
+
+race_affected() {
+	need gcc gcc libc6-dev
+	if grep -q '/redis ' "$work/affected"; then need redis-server redis-server; fi
+	except="^\\.\$|$sequential" SIM_SEED=1001 with_more_memory in_affected . go test -race
+	in_affected "$(grep -v jetstream <<<"$adapters") ./examples" go test -race
+	in_affected ./pubsub/jetstream go test -race -short -parallel 8
+}
+
+fuzz_changed() {
+	fuzz_files $(cut -d ' ' -f 2 "$work/changed" | sort -u | while read -r folder; do compgen -G "$folder/*_test.go" || true; done)
+}
