@@ -1,45 +1,24 @@
 package parley_test
 
 import (
-	"context"
 	"io/fs"
 	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/parley-go/parley/transport/sim"
 )
 
-// The test that the README shows.
-func TestSurvivesAPartition(t *testing.T) {
-	sim.Run(t, sim.Config{Seed: 7}, func(w *sim.World) {
-		a, b := w.Join("a"), w.Join("b")
-		defer b.Serve("greet", func(_ context.Context, from string, _ []byte) ([]byte, error) {
-			return []byte("hello " + from), nil
-		})()
-		w.Cut("a", "b") // requests from a to b are lost
-
-		ctx, cancel := context.WithTimeout(w.T().Context(), time.Second) // takes no real time
-		defer cancel()
-		_, err := a.Call(ctx, "b", "greet", nil)
-		require.ErrorIs(w.T(), err, context.DeadlineExceeded)
-
-		w.Heal()
-		answer, err := a.Call(w.T().Context(), "b", "greet", nil)
-		require.NoError(w.T(), err)
-		require.Equal(w.T(), "hello a", string(answer))
-	})
-}
-
-// The code in README.md and in the pages for users is copied from tested Examples. A line
-// of three dots stands for what is left out.
+// The code in README.md and in the pages for users is copied from tested Examples, or from
+// docs/getting-started.md, whose code verify/start runs. A line of three dots stands for
+// what is left out.
 func TestDocumentsShowTestedCode(t *testing.T) {
 	var source strings.Builder
+	gettingStarted, err := os.ReadFile("docs/getting-started.md")
+	require.NoError(t, err)
+	source.WriteString(unindented(string(gettingStarted)))
 	for _, f := range sources(t, ".") {
 		if f.test {
 			content, err := os.ReadFile(f.path)

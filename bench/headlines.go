@@ -18,8 +18,9 @@ type headline struct {
 var headlines = []headline{
 	{"transport/tcp: calls of 1 KiB, 64 callers", "gRPC, net/rpc, dRPC, Connect", "transport", "Call", "size=1024, callers=64 | calls/s"},
 	{"kv on Raft: writes, 64 clients", "etcd", "kv", "Put", "clients=64 | op/s"},
-	{"kv on quorum with Pebble: writes, 64 clients", "etcd", "quorum", "Put", "keys=0, clients=64 | op/s"},
-	{"raft: commands on disk, 64 callers", "the others in its table", "raft", "Propose", "store=disk, size=16, callers=64 | op/s"},
+	{"kv on Pebble: writes to 1M keys, 64 clients", "etcd", "quorum", "Put", "keys=1000000, clients=64 | op/s"},
+	{"kv on Pebble: reads of 1M keys, 64 clients", "etcd", "quorum", "Get", "keys=1000000, clients=64 | op/s"},
+	{"raft: commands on disk, 64 callers", "etcd/raft", "raft", "Propose", "store=disk, size=16, callers=64 | op/s"},
 	{"gossip: detect a crash among 64 nodes", "memberlist", "gossip", "OneCrashes", "nodes=64, limit=120s | s"},
 	{"ring: find the owner among 100 nodes", "five libraries", "ring", "Owner", "nodes=100 | ns/op"},
 	{"pubsub: consume over TCP", "NATS JetStream", "pubsub", "Consume", "messages=5000, via=TCP | messages/s"},

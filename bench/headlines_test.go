@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -24,4 +25,19 @@ func TestHeadlinesAgreeWithTheTables(t *testing.T) {
 	const cure = "run: go -C bench run . -o README.md -headlines"
 	require.Contains(t, string(page), headlineTable(sections), cure)
 	require.Equal(t, headlineChart(sections), string(chart), cure)
+}
+
+// The README of the library repeats all headlines, so that it cannot pick the wins.
+func TestTheFrontPageRepeatsTheHeadlines(t *testing.T) {
+	page, err := os.ReadFile("README.md")
+	require.NoError(t, err)
+	front, err := os.ReadFile("../README.md")
+	require.NoError(t, err)
+	table := strings.ReplaceAll(headlineTable(splitSections(string(page))), "](#", "](bench/README.md#")
+	require.Contains(t, string(front), table, "copy this table into the README of the library")
+}
+
+func TestFoldersOfOtherModulesAreLeftOut(t *testing.T) {
+	require.Contains(t, benchFolders(), "raft")
+	require.NotContains(t, benchFolders(), "pbft")
 }

@@ -48,11 +48,13 @@ func main() {
 	}
 }
 
-// benchFolders lists the folders with comparisons, one for each package.
+// benchFolders lists the folders with comparisons, one for each package. It leaves out those that are
+// modules of their own.
 func benchFolders() (folders []string) {
 	entries, _ := os.ReadDir(".")
 	for _, e := range entries {
-		if e.IsDir() && e.Name() != "testdata" {
+		_, err := os.Stat(filepath.Join(e.Name(), "go.mod"))
+		if e.IsDir() && e.Name() != "testdata" && errors.Is(err, fs.ErrNotExist) {
 			folders = append(folders, e.Name())
 		}
 	}
