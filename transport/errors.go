@@ -27,6 +27,12 @@ var (
 	ErrInvalidName = errors.New("transport: invalid name")
 )
 
+// ErrDenied means that the node was reached and does not permit this caller to make the
+// request. The node has not acted on it, and another attempt gets the same answer. A handler
+// that refuses a caller returns an error that wraps ErrDenied. Because it is a [Code], it
+// reaches the caller over every Transport, and package retry makes no further attempt.
+const ErrDenied = Code("transport: permission denied")
+
 // A Code is an error that keeps its identity from a handler to its caller. Declare it as a
 // constant of 1 to MaxName bytes that both sides know:
 //

@@ -47,9 +47,10 @@ type Transport interface {
 	// returned. A node may call itself.
 	//
 	// Errors: ErrClosed, ErrUnreachable, ErrOverflow, ErrTooLarge, ErrInvalidName,
-	// ErrNoService; a *RemoteError if the handler returned an error; the error of ctx,
-	// joined with its cause, if ctx has ended. After ErrClosed, ErrUnreachable and the end
-	// of ctx, the handler may have run or not.
+	// ErrNoService; a *RemoteError if the handler returned an error, or with ErrDenied if
+	// the node refuses this caller; the error of ctx, joined with its cause, if ctx has
+	// ended. After ErrClosed, ErrUnreachable and the end of ctx, the handler may have run
+	// or not.
 	Call(ctx context.Context, to, service string, request []byte) (response []byte, err error)
 
 	// Serve registers h as the handler of requests to a service. It replaces an earlier

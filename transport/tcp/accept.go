@@ -74,7 +74,7 @@ func isHangUp(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, 
 func (t *Transport) acceptStream(raw net.Conn) error {
 	stop := limitHandshake(t.ctx, raw, t.config.HandshakeTimeout)
 	defer stop()
-	sock, err := startTLS(t.ctx, raw, t.config.TLS, "")
+	sock, err := startTLS(t.ctx, raw, t.tls, "")
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (t *Transport) acceptHello(sock *socket, h *hello) error {
 	if h.target != t.name {
 		return fmt.Errorf("this is node %q, not %q", t.name, h.target)
 	}
-	if err := sock.checkName(h.name); err != nil {
+	if err := sock.checkName(h.name, t.config.VerifyName); err != nil {
 		return err
 	}
 	if h.name == t.name && h.conn.started != t.startedAt() {

@@ -100,10 +100,14 @@ func (c *conn) connect(s *stream, sock *socket, keepAlive time.Duration) bool {
 	c.t.running.Go(s.write)
 	c.t.running.Go(newStreamReader(s).run)
 	c.t.running.Go(func() { s.monitor(max(minKeepAlive, min(keepAlive, c.t.config.KeepAlive))) })
+	if sock.tls != nil {
+		c.t.running.Go(s.reverify)
+	}
 	if s == c.small {
 		c.connectedAt = time.Now()
 		c.peer.connected()
 		if c.dialled {
+			c.peer.dialError = nil
 			c.t.running.Go(c.closeWhenIdle)
 		}
 		if c.wantsLarge && c.large.socket == nil {

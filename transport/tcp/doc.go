@@ -17,7 +17,11 @@
 //
 // Each node needs a certificate that carries its name. An [Authority] issues them for tests
 // and small private clusters; any other authority will do, too. [LoadTLS] reads them
-// from files, which can be replaced while the node runs.
+// from files, which can be replaced while the node runs. [Transport.Certificate] says
+// whether the one in use is valid, and when it expires. If the nodes share a certificate, or
+// have certificates for their hosts, set Config.VerifyName.
+//
+// Every holder of a certificate may use every service, unless Config.Allow says otherwise.
 //
 // # Connections
 //
@@ -42,5 +46,6 @@
 // A handler of one-way messages that blocks holds up its sender. If it blocks for longer
 // than Config.StallTimeout, the connection may be closed.
 //
-// Revoked certificates are not noticed, unless VerifyConnection in Config.TLS checks them.
+// To throw a peer out, refuse its certificate in VerifyConnection of Config.TLS, or replace the
+// authority. Its open connections end within Config.KeepAlive. The node reads no revocation lists.
 package tcp

@@ -74,7 +74,10 @@ const (
 	tagRelease1
 )
 
-var errHello = errors.New("malformed hello")
+var (
+	errHello   = errors.New("malformed hello")
+	errRefused = errors.New("refused by the peer")
+)
 
 func appendHello(b []byte, h *hello) []byte {
 	start := len(b)
@@ -182,7 +185,7 @@ func (h *hello) check() error {
 			h.oldest, h.newest, oldestVersion, newestVersion)
 	}
 	if h.refused != "" {
-		return fmt.Errorf("refused by the peer: %s", h.refused)
+		return fmt.Errorf("%w: %s", errRefused, h.refused)
 	}
 	return transport.CheckName("node", h.name)
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/transport"
+	"github.com/parley-go/parley/transport/sim"
 	"github.com/parley-go/parley/transport/tcp"
 )
 
@@ -144,5 +145,33 @@ func TestConcurrentClosesLetVirtualTimePass(t *testing.T) {
 			})
 		}
 		closing.Wait()
+	})
+}
+
+func TestSimulatedNodeUsesTheClockOfItsMachine(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		authority, err := tcp.NewAuthority()
+		require.NoError(t, err)
+		join := func(name string) *tcp.Transport {
+			machine := w.Join(name)
+			listener, err := machine.Listen("tcp", ":7946")
+			require.NoError(t, err)
+			node, err := tcp.Listen(name, "", tcp.Config{
+				TLS: issueTLS(t, authority, name), Listener: listener,
+				Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+					return machine.DialContext(ctx, "tcp", addr+":7946")
+				},
+			})
+			require.NoError(t, err)
+			return node
+		}
+		a, b := join("a"), join("b")
+		defer a.Close()
+		defer b.Close()
+		w.SetClock("a", 400*day)
+		require.ErrorContains(t, a.Certificate().Problem, "expired")
+		require.NoError(t, b.Certificate().Problem)
+		_, err = a.Call(w.T().Context(), "b", "echo", nil)
+		require.ErrorContains(t, err, "certificate has expired")
 	})
 }

@@ -35,6 +35,8 @@ type peer struct {
 	failures       int        // to connect, in a row
 	retryAt        time.Time  // when this node may dial again
 	cause          error      // of the last failure
+	dialError      error      // of the last attempt to connect; nil if it has succeeded
+	dialFailedAt   time.Time
 }
 
 const (
@@ -204,6 +206,14 @@ func startedBefore(a, b uint64) bool { return a != 0 && a < b }
 // one name, the one that was started later is accepted, because the other may have crashed.
 func nameInUse(name, addr string) error {
 	return fmt.Errorf("another process with the node name %q is connected from %s, and was started later", name, addr)
+}
+
+// dialFailed records a failed attempt to connect.
+func (p *peer) dialFailed(err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.count.dialFailures.Add(1)
+	p.dialError, p.dialFailedAt = err, time.Now()
 }
 
 // connected is called when a connection is up. The caller holds mu.

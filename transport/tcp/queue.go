@@ -80,18 +80,18 @@ func (q *sendQueue) addWhenRoom(h header, body []byte, before func()) {
 	}
 }
 
-// addControl adds a frame without a body. The reader of a stream uses it. The reader must
+// addControl adds a frame with at most a short body. The reader of a stream uses it. The reader must
 // not wait for room, because two nodes whose readers wait for each other would wait for
 // ever. addControl returns false if even the extra room of maxControl is full, because the
 // peer does not read.
-func (q *sendQueue) addControl(h header) bool {
+func (q *sendQueue) addControl(h header, body []byte) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.queued+q.writing > q.limit+maxControl {
 		return false
 	}
 	if !q.closed {
-		q.push(h, "", nil)
+		q.push(h, "", body)
 	}
 	return true
 }

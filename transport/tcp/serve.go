@@ -196,6 +196,13 @@ func (c *conn) queueRequests(requests []*request) error {
 	return nil
 }
 
+// refuse answers a request with a short error. It never waits.
+func (c *conn) refuse(id uint64, s status, body []byte) {
+	if !c.small.queue.addControl(header{kind: kindResponse, id: id, status: s}, body) {
+		c.fail(errNotReading)
+	}
+}
+
 // add queues a request. If an earlier request had the same slot and still runs, its caller
 // has given up, and add returns its context. The caller holds mu.
 func (q *requestQueue) add(r *request) (abandoned *requestContext) {

@@ -3,34 +3,38 @@ package tcp
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
 	"sync"
+	"time"
 )
 
 // A socket is a TCP connection, with TLS if the node uses it.
 type socket struct {
-	raw     net.Conn
-	tls     *tls.Conn     // nil without TLS
-	records *recordBuffer // between tls and raw
+	raw        net.Conn
+	tls        *tls.Conn     // nil without TLS
+	records    *recordBuffer // between tls and raw
+	verifiedAt time.Time     // the date of the handshake, by the clock of the TLS configuration
 }
 
 // startTLS makes a socket of a TCP connection. dialled is the name of the node that was
 // dialled, or "" if the connection was accepted.
-func startTLS(ctx context.Context, raw net.Conn, user *tls.Config, dialled string) (*socket, error) {
-	if user == nil {
+func startTLS(ctx context.Context, raw net.Conn, source tlsSource, dialled string) (*socket, error) {
+	if source.user == nil {
 		return &socket{raw: raw}, nil
 	}
 	s := &socket{raw: raw, records: &recordBuffer{Conn: raw}}
 	if dialled != "" {
-		c, err := clientTLS(user, dialled)
+		c, err := source.client(dialled)
 		if err != nil {
 			return nil, fmt.Errorf("TLS configuration: %w", err)
 		}
+		s.verifiedAt = c.Time()
 		s.tls = tls.Client(s.records, c)
 	} else {
-		s.tls = tls.Server(s.records, serverTLS(user))
+		s.tls = tls.Server(s.records, source.server(&s.verifiedAt))
 	}
 	if err := s.tls.HandshakeContext(ctx); err != nil {
 		if dialled != "" && isHangUp(err) {
@@ -42,15 +46,12 @@ func startTLS(ctx context.Context, raw net.Conn, user *tls.Config, dialled strin
 	return s, nil
 }
 
-// checkName returns an error if the peer's certificate does not carry the name.
-func (s *socket) checkName(name string) error {
+// checkName returns an error if the peer's certificate does not permit the name.
+func (s *socket) checkName(name string, verifyName func(string, *x509.Certificate) error) error {
 	if s.tls == nil {
 		return nil
 	}
-	if c := s.tls.ConnectionState().PeerCertificates[0]; !isIssuedTo(c, name) {
-		return fmt.Errorf("the certificate of %s does not carry the node name %q", c.Subject, name)
-	}
-	return nil
+	return verifyName(name, s.tls.ConnectionState().PeerCertificates[0])
 }
 
 // Read reads what the peer has sent.

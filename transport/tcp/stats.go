@@ -26,6 +26,12 @@ type PeerStats struct {
 	// Connects counts connections, made by either side. DialFailures counts failed attempts
 	// of this node to connect.
 	Connects, DialFailures uint64
+	// DialError says why the last attempt of this node to connect has failed. It is empty
+	// once an attempt succeeds, and a minute after the last one.
+	DialError string
+	// Untrusted says that the attempt failed because this node refused the certificate of the
+	// peer. RefusedByPeer says that the peer refused this node.
+	Untrusted, RefusedByPeer bool
 	// Messages are one-way messages. Sent counts what was queued for the peer. Bytes are
 	// those of bodies and service names.
 	MessagesSent, MessagesReceived   uint64
@@ -37,6 +43,8 @@ type PeerStats struct {
 	// their call had ended, and the messages that a lost connection left unsent or
 	// unhandled on this node. Messages that were lost in the network are not counted.
 	Overflows, Dropped uint64
+	// Denied counts the calls and messages of the peer that Config.Allow has refused.
+	Denied uint64
 	// Queued is the number of bytes that wait to be written. CallsInFlight is the number of
 	// calls that wait for a response.
 	Queued, CallsInFlight int
@@ -50,6 +58,7 @@ type counters struct {
 	responsesOut, responsesIn atomic.Uint64
 	bytesOut, bytesIn         atomic.Uint64
 	overflows, dropped        atomic.Uint64
+	denied                    atomic.Uint64
 	rtt                       atomic.Int64
 }
 
@@ -106,6 +115,6 @@ func (c *counters) stats(name string) PeerStats {
 		RequestsSent: c.requestsOut.Load(), RequestsReceived: c.requestsIn.Load(),
 		ResponsesSent: c.responsesOut.Load(), ResponsesReceived: c.responsesIn.Load(),
 		BytesSent: c.bytesOut.Load(), BytesReceived: c.bytesIn.Load(),
-		Overflows: c.overflows.Load(), Dropped: c.dropped.Load(),
+		Overflows: c.overflows.Load(), Dropped: c.dropped.Load(), Denied: c.denied.Load(),
 	}
 }

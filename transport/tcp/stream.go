@@ -77,7 +77,7 @@ func (s *stream) write() {
 
 // sendControl queues a frame that has only a header.
 func (s *stream) sendControl(h header) {
-	if !s.queue.addControl(h) {
+	if !s.queue.addControl(h, nil) {
 		s.conn.fail(errNotReading)
 	}
 }

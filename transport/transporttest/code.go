@@ -26,6 +26,7 @@ func errorCodes(c *check) {
 		{errors.Join(transport.ErrNoService, gone), gone},
 		{&transport.RemoteError{Node: "d", Service: "s", Message: "passed on", Code: gone}, gone},
 		{fmt.Errorf("%s: %w", strings.Repeat("x", 10_000), gone), gone},
+		{fmt.Errorf("%w: no member", transport.ErrDenied), transport.ErrDenied},
 		{errors.New("gone"), ""},
 		{longest, longest},
 		{longest + "x", ""},
