@@ -22,6 +22,7 @@ type caller struct {
 	now   func() moment
 	seeds []string // the arguments of Connect
 
+	readiness        readiness
 	leaderHasReports atomic.Bool // the leader knows format 2, and no query has failed since
 }
 

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -60,6 +61,12 @@ type Config struct {
 	// the backup, so that all leases of the old group have ended. Backup is ignored if the
 	// Storage is not empty.
 	Backup io.Reader
+	// CheckReady reports whether this process can do the work under its leases, for example
+	// raft.Node.CheckReady of the group that the work writes to. While it fails, the process does
+	// not renew its leases, so they end with ErrLost within the TTL and pass to other nodes. From
+	// then on, calls wait until it succeeds. It is called before each renewal, and should return
+	// within a quarter of the TTL. By default, the process is always ready.
+	CheckReady func(ctx context.Context) error
 }
 
 func (c Config) withDefaults() (Config, error) {

@@ -56,6 +56,15 @@
 //   - No lease is lost if the group elects a new leader, or if a minority of its nodes
 //     fails.
 //
+// # Jobs and wrong clocks
+//
+// The time of the group is the median of the clocks of its voters. No slot starts more than a
+// minute before that time, so a minority of wrong clocks neither stops a job nor repeats a slot.
+//
+// If most clocks are wrong, or that of a single voter, jobs follow the wrong time. When the clocks
+// are set back by more than a minute, jobs continue at the new time, provided that all nodes of the
+// group run. The slots from then on can run a second time, except for the last that has finished.
+//
 // # What to know
 //
 // The work must end when its context ends. The group frees a lease when it has not heard

@@ -97,3 +97,20 @@ func TestFormat2IsFrozen(t *testing.T) {
 	require.Equal(t, a, decoded)
 	g.requireFile("testdata/release3/formats.txt")
 }
+
+func TestFormat3IsFrozen(t *testing.T) {
+	g := golden{t: t}
+	g.add("clockService", []byte(clockService))
+	enable, withdraw := command{kind: enableFormat, format: format3}, command{kind: withdrawSlot, name: "job", slot: 2e18, now: 1e18}
+	g.command("enableFormat", enable)
+	g.command("withdrawSlot", withdraw)
+	s := sampleState()
+	s.apply(305, &enable)
+	s.apply(306, &command{kind: finishSlot, name: "job", slot: 2e18})
+	s.apply(307, &withdraw)
+	g.snapshot(s)
+	reading, decoded := clockReading(1e18), clockReading(0)
+	require.NoError(t, decoded.decode(g.add("clockReading", reading.append(nil))))
+	require.Equal(t, reading, decoded)
+	g.requireFile("testdata/release4/formats.txt")
+}

@@ -12,6 +12,7 @@ func FuzzCommand(f *testing.F) {
 		{kind: beginEpoch},
 		{kind: enableFormat, format: format2},
 		{kind: finishSlot, name: "x", slot: 1},
+		{kind: withdrawSlot, name: "x", slot: 2, now: 1},
 		{kind: changeRequests, session: 1, batch: 1, operations: []operation{{acquire, 1, "x"}, {release, 1, ""}, {kind: closeSession}}},
 		{kind: expireSessions, epoch: 2, sessions: []uint64{1}},
 	} {
@@ -42,6 +43,8 @@ func FuzzSnapshot(f *testing.F) {
 	s.apply(3, &command{kind: enableFormat, format: format2})
 	s.apply(4, &command{kind: finishSlot, name: "x", slot: 1})
 	f.Add(s.appendSnapshot(nil))
+	s.apply(5, &command{kind: enableFormat, format: format3})
+	f.Add(s.appendSnapshot(nil))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		if s, err := decodeSnapshot(input); err == nil {
 			again, err := decodeSnapshot(s.appendSnapshot(nil))
@@ -67,6 +70,11 @@ func FuzzQueryAndReply(f *testing.F) {
 		if r.decode(input) == nil {
 			require.NoError(t, r2.decode(r.append(nil)))
 			require.Equal(t, r, r2)
+		}
+		var c, c2 clockReading
+		if c.decode(input) == nil {
+			require.NoError(t, c2.decode(c.append(nil)))
+			require.Equal(t, c, c2)
 		}
 		var a, a2 reply
 		if a.decode(input) == nil {

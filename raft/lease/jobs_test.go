@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"testing"
 	"time"
@@ -113,6 +114,7 @@ func TestInvalidJobs(t *testing.T) {
 			require.ErrorIs(t, err, ErrInvalid)
 		}
 		require.ErrorIs(t, l.Every(background, "job", 60, doNothing), ErrInvalid)
+		require.ErrorIs(t, l.Every(background, "job", math.MaxInt64, doNothing), ErrInvalid)
 		require.ErrorIs(t, l.Every(background, "", time.Hour, doNothing), ErrInvalid)
 		require.ErrorIs(t, l.Every(background, "job", time.Hour, nil), ErrInvalid)
 		ended := make(chan error)
@@ -134,4 +136,54 @@ func TestLongestIdleJobIsEvicted(t *testing.T) {
 	finish(maxJobs)
 	require.Len(t, s.jobs, maxJobs)
 	require.Zero(t, s.jobs["1"])
+}
+
+func TestSlotRunsAgainIfItsJobWasInterrupted(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		ctx, stop := context.WithCancel(background)
+		slot := time.Now()
+		_, err := w.connect("p").Once(ctx, "job", slot, func(ctx context.Context, _ time.Time, _ Token) error {
+			stop() // as in a deployment
+			return ctx.Err()
+		})
+		require.ErrorIs(t, err, context.Canceled)
+		ran, err := w.connect("q").Once(background, "job", slot, doNothing)
+		require.NoError(t, err)
+		require.True(t, ran)
+	})
+}
+
+func TestEndOfASlotIsRecordedDespiteAnElection(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		slot := time.Now()
+		_, err := w.connect("p").Once(background, "job", slot, func(context.Context, time.Time, Token) error {
+			w.crash(w.leader())
+			return nil
+		})
+		require.NoError(t, err)
+		ran, err := w.connect("q").Once(background, "job", slot, doNothing)
+		require.NoError(t, err)
+		require.False(t, ran)
+	})
+}
+
+func TestLateRecordDoesNotMoveTheSlotBack(t *testing.T) {
+	s := newState()
+	s.format = format2
+	s.apply(1, &command{kind: finishSlot, name: "job", slot: 2})
+	s.apply(2, &command{kind: finishSlot, name: "job", slot: 1})
+	require.EqualValues(t, 2, s.jobs["job"].slot)
+}
+
+func TestSlotIsWithdrawnOnlyOnceAndInFormat3(t *testing.T) {
+	s := newState()
+	s.format = format2
+	s.apply(1, &command{kind: finishSlot, name: "job", slot: 9})
+	withdraw := &command{kind: withdrawSlot, name: "job", slot: 9, now: 1}
+	require.Zero(t, s.apply(2, withdraw), "a replica of an older release ignores the command, too")
+	s.format = format3
+	require.NotZero(t, s.apply(3, withdraw))
+	s.apply(4, &command{kind: finishSlot, name: "job", slot: 2})
+	require.Zero(t, s.apply(5, withdraw))
+	require.EqualValues(t, 2, s.jobs["job"].slot)
 }

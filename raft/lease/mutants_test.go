@@ -17,6 +17,14 @@ var plantedBugs = []mutant.Bug{
 	{Test: "TestLateAttemptGetsNoLease", Name: "a repeated batch is applied again", File: "state.go", Old: "c.batch > owner.lastBatch", New: "c.batch > 0"},
 	{Test: "TestExpiryOfAnEarlierEpochIsRefused", Name: "a leader can expire sessions in a later epoch", File: "state.go", Old: "accepted = c.epoch == s.epoch", New: "accepted = c.epoch <= s.epoch"},
 	{Test: "TestLeaseIsReleasedAfterTheWorkHasEnded", Name: "a lease is released when its context ends", File: "lead.go", Old: "	defer l.Release() // also if f panics\n", New: "	context.AfterFunc(l.ctx, l.Release)\n"},
+	{Test: "TestSlotRunsAgainIfItsJobWasInterrupted", Name: "an interrupted job counts as finished", File: "jobs.go", Old: "finished = err == nil || ctx.Err() == nil", New: "finished = true"},
+	{Test: "TestEndOfASlotIsRecordedDespiteAnElection", Name: "the record of a slot does not outlast an election", File: "jobs.go", Old: "WithTimeout(l.ctx, ttl)", New: "WithTimeout(l.ctx, ttl/50)"},
+	{Test: "TestLateRecordDoesNotMoveTheSlotBack", Name: "a late record moves the slot back", File: "state.go", Old: "max(slot, job.slot)", New: "slot"},
+	{Test: "TestOneWrongClockChangesNoSlot", Name: "the clock of the leader is the time of the group", File: "group_time.go", Old: "agreeing == majority", New: "agreeing == 1"},
+	{Test: "TestJobContinuesWhenAllClocksAreSetBack", Name: "a slot in the future stays", File: "serve_slots.go", Old: "if !t.limit.IsZero() &&", New: "if t.limit.IsZero() &&"},
+	{Test: "TestSlotIsNotRepeatedAfterAllClocksWereBehind", Name: "a withdrawn slot is forgotten", File: "state.go", Old: "max(f.slot, f.withdrawn)", New: "f.slot"},
+	{Test: "TestNodeThatIsNotReadyGivesUpItsSlot", Name: "a node that is not ready renews its leases", File: "session.go", Old: "s.readiness.await(s.ctx) != nil", New: "s.ctx.Err() != nil"},
+	{Test: "TestWhatANonMemberMayRequest", Name: "a client can expire sessions", File: "upgrade.go", Old: "case !c.kind.isForClients():", New: "case false:"},
 }
 
 // TestMutants checks that the source lines of all planted bugs exist. With -mutants, it also

@@ -3,6 +3,7 @@ package lease
 import (
 	"math"
 	"slices"
+	"time"
 )
 
 // The limits of a group. They are part of the replicated state, so all nodes must have the
@@ -35,8 +36,18 @@ type state struct {
 
 // A finishedSlot is the latest slot that a job has finished.
 type finishedSlot struct {
-	slot  int64  // in Unix nanoseconds
-	index uint64 // of the command
+	slot      int64  // in Unix nanoseconds
+	index     uint64 // of the command
+	withdrawn int64  // the latest slot that withdrawSlot has replaced, or 0
+}
+
+// latest returns the latest slot that must not run at a time. A withdrawn slot counts again when its
+// time has come, because the clocks may have been wrong when it was withdrawn.
+func (f finishedSlot) latest(now time.Time) int64 {
+	if f.withdrawn <= now.Add(clockTolerance).UnixNano() {
+		return max(f.slot, f.withdrawn)
+	}
+	return f.slot
 }
 
 // A session has the requests of one process. Its id is the index of the command that has
@@ -91,6 +102,11 @@ func (s *state) apply(index uint64, c *command) result {
 	case finishSlot:
 		if accepted = s.format >= format2; accepted {
 			s.finishSlot(c.name, c.slot)
+		}
+	case withdrawSlot:
+		accepted = s.format >= format3 && c.slot != 0 && s.jobs[c.name].slot == c.slot
+		if accepted {
+			s.jobs[c.name] = finishedSlot{slot: c.now, index: index, withdrawn: c.slot}
 		}
 	case beginEpoch:
 		accepted = true
@@ -214,7 +230,9 @@ func (s *state) info(name string) Info {
 
 // finishSlot records a slot. Beyond maxJobs it evicts the job that has been idle longest.
 func (s *state) finishSlot(name string, slot int64) {
-	s.jobs[name] = finishedSlot{max(slot, s.jobs[name].slot), s.index}
+	job := s.jobs[name]
+	job.slot, job.index = max(slot, job.slot), s.index
+	s.jobs[name] = job
 	if len(s.jobs) <= maxJobs {
 		return
 	}

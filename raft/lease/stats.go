@@ -3,6 +3,7 @@ package lease
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync"
 )
@@ -19,12 +20,22 @@ type Stats struct {
 	// GroupSessions, GroupHeld and GroupWaiting count the processes, the held leases and the
 	// waiting calls of the whole group, as this node knows them. They are 0 after Connect.
 	GroupSessions, GroupHeld, GroupWaiting int
+	// Overdue has the calls of Every in this process whose slots are late, sorted by name. It is
+	// empty while there is a PauseReason, because the process does not learn what others have run.
+	Overdue []OverdueJob
+	// PauseReason is the error of Config.CheckReady while that keeps this process from taking or
+	// renewing leases. It is empty otherwise.
+	PauseReason string
 }
 
 // Stats returns the present numbers. It sends nothing.
 func (l *Leases) Stats() Stats {
 	s := l.holdings.stats()
 	s.Waiting = int(l.waiting.Load())
+	s.PauseReason = l.readiness.reason()
+	if s.PauseReason == "" {
+		s.Overdue = l.overdueJobs()
+	}
 	if m := l.member; m != nil {
 		m.mu.Lock()
 		defer m.mu.Unlock()
@@ -32,6 +43,26 @@ func (l *Leases) Stats() Stats {
 		s.GroupWaiting = m.state.requests - s.GroupHeld
 	}
 	return s
+}
+
+func (l *Leases) overdueJobs() []OverdueJob {
+	jobs := l.schedules.overdue(l.now().monotonic)
+	for i := range jobs {
+		job := &jobs[i]
+		if m := l.member; m != nil {
+			m.mu.Lock()
+			job.Holder = m.state.holder(job.Name).Node
+			m.mu.Unlock()
+		}
+		switch {
+		case job.Reason != "":
+		case job.Holder != "":
+			job.Reason = fmt.Sprintf("node %q holds the lease and has not finished the slot", job.Holder)
+		default:
+			job.Reason = "the holder of the lease has not finished the slot, or the group does not answer"
+		}
+	}
+	return jobs
 }
 
 // holdings has the leases that a process holds.

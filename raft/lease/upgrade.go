@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -13,7 +14,8 @@ import (
 // leader enables a format when a process first needs it, and only if all members know it. A
 // member that does not know it stops at that command, before it could skip another one.
 
-// checkCommand keeps commands out of the log that a member may not understand.
+// checkCommand keeps commands out of the log that a member may not understand, and those that only
+// the leader may propose if they come from another process.
 func (m *member) checkCommand(data []byte) error {
 	var c command
 	if err := c.decode(data); err != nil {
@@ -21,15 +23,23 @@ func (m *member) checkCommand(data []byte) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c.needs() > formatVersion || c.needs() > m.state.format && m.upgraded == nil {
+	switch {
+	case m.proposing[string(data)] > 0:
+		return nil
+	case c.needs() > formatVersion || c.needs() > m.state.format && m.upgraded == nil:
 		return fmt.Errorf("%w: the command needs format %d, the group uses format %d", raft.ErrVersion, c.needs(), m.state.format)
+	case !c.kind.isForClients():
+		return errLeaderOnly
 	}
 	return nil
 }
 
-// checkMembers returns nil if all members know the newest format. While one of them does not
-// answer, an earlier result for the same members holds.
-func (m *member) checkMembers(ctx context.Context) error {
+var errLeaderOnly = errors.New("lease: only the leader of the group may propose this command")
+
+// checkMembers returns nil if all members know a format. While one of them does not answer, an
+// earlier result for the same members holds, but only for format 2. Format 3 may be needed years after
+// such a result, when a member may have returned to an older release.
+func (m *member) checkMembers(ctx context.Context, format byte) error {
 	ctx, cancel := context.WithTimeout(ctx, m.ttl/5)
 	defer cancel()
 	members := m.node.Status().Membership
@@ -37,11 +47,11 @@ func (m *member) checkMembers(ctx context.Context) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	switch {
-	case err != nil && m.upgraded != nil && m.upgraded.Equal(members):
+	case err != nil && format == format2 && m.upgraded != nil && m.upgraded.Equal(members):
 		return nil
 	case err != nil:
 		return err
-	case lowest < formatVersion:
+	case lowest < uint64(format):
 		m.upgraded = nil
 		return fmt.Errorf("one of %q runs an older release", slices.Concat(members.Voters, members.Learners))
 	}
@@ -49,25 +59,30 @@ func (m *member) checkMembers(ctx context.Context) error {
 	return nil
 }
 
-func (m *member) usesNewestFormat() bool {
+func (m *member) accepts(format byte) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.state.format == formatVersion
+	return m.state.format >= format
 }
 
-// enableNewestFormat makes the group accept the newest format. If the members do not allow
-// that, obstacle says why.
-func (m *member) enableNewestFormat(ctx context.Context) (obstacle string, err error) {
-	if m.usesNewestFormat() {
+// obstacleWarnings say what waits for a format.
+var obstacleWarnings = [formatVersion + 1]string{
+	format2: "the first job waits until all nodes of the group run, upgraded",
+	format3: "a job whose finished slot is in the future waits until all nodes of the group run, upgraded",
+}
+
+// enableFormat makes the group accept a format. If the members do not allow that, obstacle says why.
+func (m *member) enableFormat(ctx context.Context, format byte) (obstacle string, err error) {
+	if m.accepts(format) {
 		return "", nil
 	}
-	if reason := m.checkMembers(ctx); reason != nil {
+	if reason := m.checkMembers(ctx, format); reason != nil {
 		text := reason.Error()
-		if m.logger != nil && ctx.Err() == nil && m.obstacleLogged.CompareAndSwap(false, true) {
-			m.logger.Warn("the first job waits until all nodes of the group run, upgraded", "node", m.name, "reason", text)
+		if m.logger != nil && ctx.Err() == nil && m.obstacleLogged[format].CompareAndSwap(false, true) {
+			m.logger.Warn(obstacleWarnings[format], "node", m.name, "reason", text)
 		}
 		return text[:min(len(text), maxObstacle)], ctx.Err()
 	}
-	_, err = m.node.Propose(ctx, (&command{kind: enableFormat, format: formatVersion}).append(nil))
+	_, err = m.propose(ctx, &command{kind: enableFormat, format: format})
 	return "", err
 }

@@ -1,10 +1,10 @@
 package lease
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"io"
-	"strings"
 	"testing"
 	"time"
 
@@ -37,7 +37,7 @@ func TestNodeStopsWhereAnUnknownFormatIsEnabled(t *testing.T) {
 	require.NoError(t, apply((&command{kind: finishSlot, name: "x", slot: 1}).append(nil)))
 	require.Empty(t, m.state.jobs, "a format has no effect before it is enabled, even on a node that knows it")
 	require.ErrorIs(t, apply((&command{kind: enableFormat, format: formatVersion + 1}).append(nil)), raft.ErrVersion)
-	require.ErrorIs(t, m.Restore(strings.NewReader("\x03")), raft.ErrVersion)
+	require.ErrorIs(t, m.Restore(bytes.NewReader([]byte{formatVersion + 1})), raft.ErrVersion)
 }
 
 // A format1Member behaves like a node of a release that has only format 1.
@@ -71,8 +71,8 @@ func (w *world) rollBack(name string) {
 	w.crash(name)
 	host, err := raft.NewHost(raft.HostConfig{Transport: w.Restart(name, nil)})
 	require.NoError(w.T(), err)
-	m := &member{name: name, ttl: testTTL, startedAt: time.Now(), state: newState(), watches: watches{}, started: make(chan struct{}), ended: make(chan struct{})}
-	m.ctx, m.cancel = context.WithCancel(background)
+	m := newMember(host.Transport(), Config{TTL: testTTL})
+	m.stopClock = func() {}
 	m.node, err = host.Start(raft.Config{Group: groupName, Storage: w.disks[name], StateMachine: format1Member{m, w.T()}})
 	require.NoError(w.T(), err)
 	close(m.started)

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -28,6 +29,8 @@ type world struct {
 	clock     func(now func() moment) func() moment                        // of processes outside of the group
 	wrap      func(node string, t transport.Transport) transport.Transport // for processes outside of the group
 	diskDelay time.Duration                                                // the longest
+
+	notReady sync.Map // the names of the nodes of the group whose Config.CheckReady fails
 
 	mu     sync.Mutex
 	disks  map[string]*disk   // guarded by mu
@@ -91,7 +94,13 @@ func (w *world) start(t *sim.Transport) {
 	}
 	host, err := raft.NewHost(raft.HostConfig{Transport: t})
 	require.NoError(w.T(), err)
-	l, err := Start(host, Config{Storage: w.disks[name], Voters: group, TTL: testTTL})
+	checkReady := func(context.Context) error {
+		if _, fails := w.notReady.Load(name); fails {
+			return errors.New("its database is down")
+		}
+		return nil
+	}
+	l, err := Start(host, Config{Storage: w.disks[name], Voters: group, TTL: testTTL, CheckReady: checkReady})
 	require.NoError(w.T(), err)
 	w.leases[name], w.stops[name] = l, func() { _ = l.Close(); _ = host.Close() }
 }
