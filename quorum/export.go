@@ -39,18 +39,21 @@ func (e *exportedValue) code(c *codec.Codec) {
 // number. [Store.Import] reads them into any other Store, which may have other members and another
 // N. Writes may go on, but the result is then no snapshot; see [Store.List].
 //
+// Export leaves out an expired value only if it has expired by the clocks of all members that answer,
+// and if these are a majority. So a wrong clock loses no key. Otherwise the value is written with its deadline.
+//
 // Errors: those of [Store.Get] and of w. Import refuses the end of what was written until then.
 func (s *Store) Export(ctx context.Context, w io.Writer) (keys int, err error) {
 	frames := frameWriter{Writer: bufio.NewWriter(w)}
 	_, _ = frames.Write(append([]byte(exportMagic), exportFormat)) // later writes return the error
 	for r := (Range{Limit: maxBatch}); ; {
 		var page []string
-		if page, r.After, err = s.List(ctx, r); err != nil {
+		if page, r.After, err = s.list(ctx, r, s.clocks.earliest); err != nil {
 			return keys, err
 		}
-		bodies := make([][]byte, len(page))
+		bodies, now := make([][]byte, len(page)), s.clocks.earliest()
 		if err := parallel.EachInOrder(s.order, page, func(i int, key string) (err error) {
-			bodies[i], err = s.exportKey(ctx, key)
+			bodies[i], err = s.exportKey(ctx, key, now)
 			return err
 		}); err != nil {
 			return keys, err
@@ -71,20 +74,20 @@ func (s *Store) Export(ctx context.Context, w io.Writer) (keys int, err error) {
 	}
 }
 
-// exportKey returns the body for a key, or nil if it has no value any more.
-func (s *Store) exportKey(ctx context.Context, key string) ([]byte, error) {
-	v, err := s.Get(ctx, key, s.readOfAllWrites())
+// exportKey returns the body for a key, or nil if it has no value at the Time now.
+func (s *Store) exportKey(ctx context.Context, key string, now int64) ([]byte, error) {
+	var record Record
+	err := s.runOperation(ctx, &s.stats.reads, func() (err error) {
+		record, err = s.readRecord(ctx, key, s.readOfAllWrites(), nil)
+		return err
+	})
 	if err != nil {
 		return nil, fmt.Errorf("quorum: exporting key %q: %w", key, err)
 	}
-	value, ok := v.Newest()
-	if !ok {
+	if !record.hasValue(now) {
 		return nil, nil
 	}
-	e := exportedValue{key: key, value: value}
-	if !v.Expires.IsZero() {
-		e.expires = v.Expires.UnixNano()
-	}
+	e := exportedValue{key: key, value: record.Value, expires: record.Expires}
 	return encode(e.code), nil
 }
 

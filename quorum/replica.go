@@ -37,6 +37,7 @@ func (q *received) decode(c *codec.Codec) {
 		q.introduction.Code(c)
 	case requestVote:
 		q.proposal.Code(c)
+	case getClock: // has no body
 	default:
 		q.key.kind = q.kind
 		q.key.code(c)
@@ -86,6 +87,8 @@ func (n *node) handleInView(ctx context.Context, s *core.State, from string, q *
 	case keyBatch:
 		replies := n.handleBatch(ctx, s, q.batch)
 		return replies.code, nil
+	case getClock:
+		return (&clockReading{time: n.wallClock.now()}).code, nil
 	case listKeys:
 		page, err := n.handleList(s.View(), q.list)
 		return page.code, err

@@ -1,6 +1,7 @@
 package quorum_test
 
 import (
+	"bytes"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -14,8 +15,8 @@ import (
 
 // newSkewedCluster starts a cluster. The clock of every node is ahead by its
 // offset.
-func newSkewedCluster(t *testing.T) (c *cluster, offsets map[string]*atomic.Int64) {
-	c = newCluster(t, quorum.Config{}, abc...)
+func newSkewedCluster(t *testing.T, config quorum.Config) (c *cluster, offsets map[string]*atomic.Int64) {
+	c = newCluster(t, config, abc...)
 	offsets = map[string]*atomic.Int64{}
 	for _, name := range abc {
 		offset := &atomic.Int64{}
@@ -34,7 +35,7 @@ func (c *cluster) allReady() {
 
 func TestReadsSeeTheLastWriteInSpiteOfSkewedClocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, offsets := newSkewedCluster(t)
+		c, offsets := newSkewedCluster(t, quorum.Config{})
 		c.allReady()
 		offsets["a"].Store(int64(5 * time.Second))
 		offsets["b"].Store(-int64(time.Hour))
@@ -52,7 +53,7 @@ func TestReadsSeeTheLastWriteInSpiteOfSkewedClocks(t *testing.T) {
 
 func TestWritesOfAClockFarAheadAreRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, offsets := newSkewedCluster(t)
+		c, offsets := newSkewedCluster(t, quorum.Config{})
 		c.allReady()
 		offsets["a"].Store(int64(time.Hour))
 		_, err := c.stores["a"].Put(t.Context(), "k", nil, quorum.Version{})
@@ -96,7 +97,7 @@ func TestAWriteIsNewerThanItsVersionArgument(t *testing.T) {
 
 func TestWritesContinueAfterClocksAreSetBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, offsets := newSkewedCluster(t)
+		c, offsets := newSkewedCluster(t, quorum.Config{})
 		for _, name := range abc {
 			offsets[name].Store(int64(24 * time.Hour))
 		}
@@ -109,4 +110,58 @@ func TestWritesContinueAfterClocksAreSetBack(t *testing.T) {
 		require.Equal(t, "today", c.get("b", "k"))
 		require.Less(t, c.put("a", "other", "x").Time, before.Time, "versions of other keys must not be ahead")
 	})
+}
+
+func TestAWrongClockIsReportedUntilItIsCorrected(t *testing.T) {
+	for offset, want := range map[time.Duration]string{-30 * time.Second: "c is 30s behind a", time.Hour: "c is 1h0m0s ahead of a"} {
+		synctest.Test(t, func(t *testing.T) {
+			c, offsets := newSkewedCluster(t, quorum.Config{RepairInterval: time.Second})
+			c.allReady()
+			offsets["c"].Store(int64(offset))
+			time.Sleep(10 * time.Second)
+			require.ErrorIs(t, c.stores["c"].Status().Err, quorum.ErrClock)
+			status := c.stores["a"].Status()
+			require.NoError(t, status.Err, "a agrees with the majority")
+			require.Empty(t, status.Peers[0].Failure)
+			require.Contains(t, status.Peers[1].Failure, want)
+			require.True(t, status.Peers[1].ClockKnown)
+			require.Equal(t, offset, status.Peers[1].ClockOffset)
+
+			offsets["c"].Store(int64(quorum.DefaultMaxSkew))
+			require.NoError(t, c.stores["c"].Status().Err)
+			c.stop("b")
+			time.Sleep(10 * time.Second)
+			status = c.stores["a"].Status()
+			require.False(t, status.Peers[0].ClockKnown)
+			require.Empty(t, status.Peers[1].Failure)
+		})
+	}
+}
+
+func TestExportOmitsNoKeyBecauseOfAClockThatIsAhead(t *testing.T) {
+	for wait, want := range map[time.Duration]int{0: 2, time.Minute: 1} { // at first, the node knows no other clock
+		synctest.Test(t, func(t *testing.T) {
+			c, offsets := newSkewedCluster(t, quorum.Config{RepairInterval: time.Second})
+			c.allReady()
+			for key, lifetime := range map[string]time.Duration{"live": time.Hour, "expired": -time.Second} {
+				_, err := c.stores["b"].PutUntil(t.Context(), key, []byte("v"), time.Now().Add(lifetime), quorum.Version{})
+				require.NoError(t, err)
+			}
+			c.stop("a")
+			c.config.Now = func() time.Time { return time.Now().Add(time.Duration(offsets["a"].Load())) }
+			offsets["a"].Store(int64(24 * time.Hour))
+			c.start("a")
+			time.Sleep(wait)
+			var export bytes.Buffer
+			n, err := c.stores["a"].Export(t.Context(), &export)
+			require.NoError(t, err)
+			require.Equal(t, want, n)
+
+			to := startSingleNode(t)
+			_, err = to.stores["x"].Import(t.Context(), &export)
+			require.NoError(t, err)
+			require.Equal(t, "v", to.get("x", "live"))
+			require.Equal(t, "(none)", to.get("x", "expired"))
+		})
+	}
 }

@@ -53,8 +53,9 @@ type Status struct {
 	Epoch       Epoch        // the latest one that the node knows
 	Changing    bool         // keys are still moving to the owners of Epoch
 	Peers       []PeerStatus // the other members, sorted by name
-	// Err says that the Storage fails, stalls or has damaged records, or that it is from another
-	// cluster than those of the other members. Otherwise it is nil. Alert on it.
+	// Err says that the Storage fails, stalls or has damaged records, that it is from another
+	// cluster than those of the other members, or that the clock of the node is wrong ([ErrClock]).
+	// Otherwise it is nil. Alert on it.
 	Err error
 
 	Cluster  string  // random identity that all members share; empty before the cluster is founded
@@ -74,7 +75,12 @@ type PeerStatus struct {
 	Err              error   // why that round failed, or nil
 	Keys             int     // Stats.Keys of the peer, as last reported
 	Progress         float64 // Status.Progress of the peer, as last reported
-	Failure          string  // what is wrong with the Storage of the peer, as last reported; otherwise empty
+	Failure          string  // what is wrong with the Storage or the clock of the peer, as last reported; otherwise empty
+
+	// ClockOffset is how far the clock of the peer is ahead of that of this node, without what the
+	// round trip leaves uncertain. ClockKnown is false if the peer does not answer or runs release 3 or older.
+	ClockOffset time.Duration
+	ClockKnown  bool
 
 	// Deprecated: Use KnowsIncarnation.
 	Met bool
@@ -83,10 +89,11 @@ type PeerStatus struct {
 // Status returns the present state of the node. The caller may modify it.
 func (n *node) Status() Status {
 	s := n.state.load()
+	failure := cmp.Or(s.ClusterError(), n.storageError())
 	status := Status{
 		Node: n.self, Member: s.IsMember(), Ready: s.IsReady() && n.ctx.Err() == nil, Incarnation: s.Incarnation(),
 		Epoch: Epoch(s.View().Epochs[placement.New]), Changing: s.View().IsChanging(),
-		Err: jsonerror.Wrap(cmp.Or(s.ClusterError(), n.storageError())), Progress: float64(n.percentCopied(s)) / 100,
+		Err: jsonerror.Wrap(cmp.Or(failure, n.clocks.err())), Progress: float64(n.percentCopied(s)) / 100,
 		N: n.config.N, R: n.config.R, W: n.config.W,
 	}
 	status.Epoch.Nodes = slices.Clone(status.Epoch.Nodes)
@@ -94,10 +101,12 @@ func (n *node) Status() Status {
 		status.Cluster = fmt.Sprintf("%016x", s.Cluster())
 	}
 	if !status.Ready || status.Changing {
-		status.Waiting = n.explainWait(s, status.Err)
+		status.Waiting = n.explainWait(s, failure)
 	}
+	offsets := n.clocks.offsets(n.wallClock.now())
 	for p := range s.Peers {
 		peer := PeerStatus{Node: p.Name, Incarnation: p.Incarnation, Copied: p.Copied != nil, Equal: p.Equal, Err: jsonerror.Wrap(p.Err)}
+		peer.ClockOffset, peer.ClockKnown = offsets[p.Name]
 		if r := p.Report; r != nil {
 			peer.KnowsIncarnation, peer.Reachable = r.YourIncarnation == s.Incarnation(), p.Failures == 0
 			peer.Keys, peer.Progress, peer.Failure = r.Keys, float64(r.Percent)/100, r.Failure
@@ -146,7 +155,7 @@ func (n *node) percentCopied(s *core.State) int {
 	return min(sum/max(sources, 1), 99)
 }
 
-// explainWait returns Status.Waiting. failure is Status.Err.
+// explainWait returns Status.Waiting. failure is the error of the cluster or of the Storage.
 func (n *node) explainWait(s *core.State, failure error) string {
 	var missing []string
 	switch {

@@ -41,6 +41,9 @@ const (
 	releaseSibling // keyRequest: that record will never be stored
 	listKeys       // Range: return a listReply
 	keyBatch       // batchRequest: return a batchReply
+
+	// Unknown to release 3, which refuses it:
+	getClock // nothing: return a clockReading
 )
 
 func (k requestKind) fitsBatch() bool { return getVersion <= k && k <= repairRecord }
@@ -71,7 +74,7 @@ func (h *header) code(c *codec.Codec) {
 	if c.Format(core.Format2, core.Format3); c.Decoding && len(c.Data) > 0 {
 		h.format = c.Version
 	}
-	codec.Bounded(c, &h.kind, keyBatch)
+	codec.Bounded(c, &h.kind, getClock)
 	c.Require(h.isKnown())
 	codec.Int(c, &h.view.Epoch)
 	codec.Bounded(c, &h.view.Phase, placement.Stable)

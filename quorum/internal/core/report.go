@@ -35,7 +35,7 @@ type Report struct {
 	YourDowntimes []Gap  // that the receiver has reported
 	Keys          int    // with a value
 	Percent       int    // of its keys that the sender has copied
-	Failure       string // what is wrong with its Storage; at most MaxFailure bytes
+	Failure       string // what is wrong with its Storage or its clock; at most MaxFailure bytes
 }
 
 // MaxFailure limits Report.Failure.
