@@ -96,3 +96,10 @@ func FuzzDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestFailedAllowsMoreData(t *testing.T) {
+	c := new(sample).code(Decoder([]byte(encoded + "more")))
+	require.False(t, c.Failed())
+	require.Equal(t, "more", string(c.Data))
+	require.True(t, new(sample).code(Decoder([]byte(encoded[:5]))).Failed())
+}

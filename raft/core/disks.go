@@ -2,14 +2,14 @@ package core
 
 import (
 	"cmp"
-	"encoding/binary"
 	"errors"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/parley-go/parley/internal/codec"
 	"github.com/parley-go/parley/internal/draw"
-	"github.com/parley-go/parley/raft/internal/codec"
+	raftcodec "github.com/parley-go/parley/raft/internal/codec"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -221,40 +221,41 @@ func (c *Core) appendFirstRegistry(disks []Disk) {
 
 const registryFormat = 1
 
+// fields lists what follows the version of the format.
+func (r *Registry) fields(c *codec.Codec) {
+	const minDiskSize = 1 + 1 + 8 // the length of the name, the name and the id
+	codec.Fixed(c, &r.Group)
+	last := ""
+	for i := range codec.Len(c, &r.Disks, len(c.Data)/minDiskSize) {
+		d := &r.Disks[i]
+		codec.String(c, &d.Node, transport.MaxName)
+		codec.Fixed(c, &d.ID)
+		c.Require(d.Node > last && d.ID != 0) // a name is never empty
+		last = d.Node
+	}
+}
+
 // AppendBinary appends the encoded registry to b. This is the data of an EntryDisks, unless
 // it is entry 1. The error is always nil.
 func (r Registry) AppendBinary(b []byte) ([]byte, error) {
-	b = append(b, registryFormat)
-	b = binary.LittleEndian.AppendUint64(b, r.Group)
-	b = binary.AppendUvarint(b, uint64(len(r.Disks)))
-	for _, d := range r.Disks {
-		b = binary.AppendUvarint(b, uint64(len(d.Node)))
-		b = append(b, d.Node...)
-		b = binary.LittleEndian.AppendUint64(b, d.ID)
-	}
-	return b, nil
+	c := codec.Codec{Data: append(b, registryFormat)}
+	r.fields(&c)
+	return c.Data, nil
 }
 
 var errMalformedRegistry = errors.New("raft: malformed registry of disks")
 
 // read decodes a registry. Other data may follow.
-func (r *Registry) read(from *codec.Reader) error {
+func (r *Registry) read(from *raftcodec.Reader) error {
 	if err := from.Version("the registry of disks", registryFormat); err != nil {
 		return err
 	}
-	next := Registry{Group: from.Uint64()}
-	last := ""
-	for count := from.Uvarint(); count > 0 && from.Err == nil; count-- {
-		d := Disk{Node: string(from.Bytes(transport.MaxName)), ID: from.Uint64()}
-		if d.Node <= last || d.ID == 0 { // a name is never empty
-			return errMalformedRegistry
-		}
-		next.Disks = append(next.Disks, d)
-		last = d.Node
-	}
-	if from.Err != nil {
+	var next Registry
+	c := codec.Decoder(from.Rest)
+	next.fields(c)
+	if c.Failed() {
 		return errMalformedRegistry
 	}
-	*r = next
+	*r, from.Rest = next, c.Data
 	return nil
 }

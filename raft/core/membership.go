@@ -1,14 +1,14 @@
 package core
 
 import (
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/internal/codec"
+	raftcodec "github.com/parley-go/parley/raft/internal/codec"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -109,19 +109,26 @@ func (m Membership) stepToward(to Membership) Membership {
 
 const membershipFormat = 1
 
+// fields lists what follows the version of the format. The lists must be sorted.
+func (m *Membership) fields(c *codec.Codec) {
+	for _, list := range [...]*[]string{&m.Voters, &m.Learners, &m.Outgoing} {
+		last := ""
+		for i := range codec.Len(c, list, MaxMembers) {
+			name := &(*list)[i]
+			codec.String(c, name, transport.MaxName)
+			c.Require(*name > last) // a name is never empty
+			last = *name
+		}
+	}
+}
+
 // AppendBinary appends the encoded membership to b. Equal memberships have equal
 // encodings. The error is always nil.
 func (m Membership) AppendBinary(b []byte) ([]byte, error) {
-	b = append(b, membershipFormat)
-	for _, list := range [][]string{m.Voters, m.Learners, m.Outgoing} {
-		list = slices.Sorted(slices.Values(list))
-		b = binary.AppendUvarint(b, uint64(len(list)))
-		for _, name := range list {
-			b = binary.AppendUvarint(b, uint64(len(name)))
-			b = append(b, name...)
-		}
-	}
-	return b, nil
+	sorted := m.Clone()
+	c := codec.Codec{Data: append(b, membershipFormat)}
+	sorted.fields(&c)
+	return c.Data, nil
 }
 
 var errMalformedMembership = errors.New("raft: malformed membership")
@@ -129,29 +136,16 @@ var errMalformedMembership = errors.New("raft: malformed membership")
 // UnmarshalBinary decodes what AppendBinary has encoded. It allocates at most a small
 // multiple of len(data), whatever data contains.
 func (m *Membership) UnmarshalBinary(data []byte) error {
-	r := codec.Reader{Rest: data}
-	if err := r.Version("the membership", membershipFormat); err != nil {
+	data, err := raftcodec.CutVersion("the membership", data, membershipFormat)
+	if err != nil {
 		return err
 	}
-	var lists [3][]string
-	for i := range lists {
-		count := r.Uvarint()
-		if count > MaxMembers {
-			return errMalformedMembership
-		}
-		last := ""
-		for range count {
-			name := string(r.Bytes(transport.MaxName))
-			if name <= last { // a name is never empty
-				return errMalformedMembership
-			}
-			lists[i] = append(lists[i], name)
-			last = name
-		}
-	}
-	if r.Err != nil || len(r.Rest) > 0 {
+	var next Membership
+	c := codec.Decoder(data)
+	next.fields(c)
+	if !c.Done() {
 		return errMalformedMembership
 	}
-	*m = Membership{Voters: lists[0], Learners: lists[1], Outgoing: lists[2]}
+	*m = next
 	return nil
 }

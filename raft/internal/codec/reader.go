@@ -21,6 +21,13 @@ func CheckVersion(what string, version, known uint32) error {
 	return fmt.Errorf("%w: %s has version %d, this program knows version %d", ErrVersion, what, version, known)
 }
 
+// CutVersion returns the data after its first byte, which must be the known version.
+func CutVersion(what string, data []byte, known byte) (rest []byte, err error) {
+	r := Reader{Rest: data}
+	err = r.Version(what, known)
+	return r.Rest, err
+}
+
 // A Reader decodes values from the beginning of Rest. After an error, Rest is empty, and
 // all methods return zero values.
 type Reader struct {

@@ -97,13 +97,10 @@ func decodeReconfigure(data []byte) (m core.Membership, err error) {
 	return m, err
 }
 
-// takeRest ends the decoding, and returns the input that is left. The error is ErrMalformed if the
-// decoding has failed.
+// takeRest returns the input that is left, or ErrMalformed if the decoding has failed.
 func takeRest(c *codec.Codec) ([]byte, error) {
-	rest := c.Data
-	c.Data = nil
-	if !c.Done() {
+	if c.Failed() {
 		return nil, ErrMalformed
 	}
-	return rest, nil
+	return c.Data, nil
 }

@@ -1,12 +1,11 @@
 package peer
 
 import (
-	"cmp"
-	"encoding/binary"
 	"fmt"
 
+	"github.com/parley-go/parley/internal/codec"
 	"github.com/parley-go/parley/raft/core"
-	"github.com/parley-go/parley/raft/internal/codec"
+	raftcodec "github.com/parley-go/parley/raft/internal/codec"
 )
 
 // An op says what a request asks for. Each comment below has the form "request; response".
@@ -21,6 +20,8 @@ const (
 	OpLeader      op = 6 // the lowest term; a Leader
 	OpQuery       op = 7 // a query for the state machine; the answer
 	OpReport      op = 8 // nothing; a Report
+
+	lastOp = OpReport
 )
 
 // A Request is sent from one node of a group to another with Transport.Call.
@@ -40,48 +41,51 @@ type Request struct {
 	Offset uint64
 }
 
-// Append appends the encoded request to b.
-func (q *Request) Append(b []byte) []byte {
-	b = append(b, Version, byte(q.Op))
-	b = binary.AppendUvarint(b, uint64(len(q.Group)))
-	b = append(b, q.Group...)
+// fields lists what follows Version and comes before Data.
+func (q *Request) fields(c *codec.Codec) {
+	codec.Byte(c, &q.Op)
+	codec.Bytes(c, &q.Group)
+	c.Require(len(q.Group) <= MaxGroup)
 	switch q.Op {
 	case OpPropose:
-		b = append(b, byte(q.Kind))
-		b = binary.AppendUvarint(b, q.Term)
-		b = binary.LittleEndian.AppendUint64(b, q.Incarnation)
-		b = binary.AppendUvarint(b, q.Seq)
+		codec.Byte(c, &q.Kind)
+		codec.Int(c, &q.Term)
+		codec.Fixed(c, &q.Incarnation)
+		codec.Int(c, &q.Seq)
 	case OpSnapshot:
-		b = binary.AppendUvarint(b, q.Index)
-		b = binary.AppendUvarint(b, q.Term)
-		b = binary.AppendUvarint(b, q.Offset)
+		codec.Int(c, &q.Index)
+		codec.Int(c, &q.Term)
+		codec.Int(c, &q.Offset)
 	}
-	return append(b, q.Data...)
 }
 
-// Decode decodes a request. Its byte slices refer to body.
+// Append appends the encoded request to b.
+func (q *Request) Append(b []byte) []byte {
+	c := codec.Codec{Data: append(b, Version)}
+	q.fields(&c)
+	return append(c.Data, q.Data...)
+}
+
+// Decode decodes a request. Its byte slices refer to body. If a later release may have sent the
+// request, the error matches raft.ErrVersion.
 func (q *Request) Decode(body []byte) error {
-	r := codec.Reader{Rest: body}
-	if err := r.Version("the request", Version); err != nil {
+	body, err := raftcodec.CutVersion("the request", body, Version)
+	if err != nil {
 		return err
 	}
-	q.Op = op(r.Byte())
-	q.Group = r.Bytes(MaxGroup)
-	switch q.Op {
-	case OpPropose:
-		if q.Kind = core.EntryKind(r.Byte()); q.Kind != core.EntryCommand && q.Kind != core.EntrySession {
-			return fmt.Errorf("%w: an entry of kind %d", codec.ErrVersion, q.Kind)
-		}
-		q.Term, q.Incarnation, q.Seq = r.Uvarint(), r.Uint64(), r.Uvarint()
-	case OpSnapshot:
-		q.Index, q.Term, q.Offset = r.Uvarint(), r.Uvarint(), r.Uvarint()
-	case OpRead, OpTransfer, OpReconfigure, OpLeader, OpQuery, OpReport:
-	default:
-		return cmp.Or(r.Err, fmt.Errorf("%w: a request of kind %d", codec.ErrVersion, q.Op))
+	*q = Request{}
+	c := codec.Decoder(body)
+	q.fields(c)
+	q.Data = c.Data
+	switch {
+	case q.Kind != core.EntryCommand && q.Kind != core.EntrySession:
+		return fmt.Errorf("%w: an entry of kind %d", raftcodec.ErrVersion, q.Kind)
+	case c.Failed():
+		return ErrMalformed
+	case q.Op < OpPropose || q.Op > lastOp:
+		return fmt.Errorf("%w: a request of kind %d", raftcodec.ErrVersion, q.Op)
+	case (q.Op == OpRead || q.Op == OpSnapshot) && len(q.Data) > 0:
+		return ErrMalformed
 	}
-	if (q.Op == OpRead || q.Op == OpSnapshot) && len(r.Rest) > 0 {
-		r.Fail()
-	}
-	q.Data = r.Rest
-	return r.Err
+	return nil
 }
