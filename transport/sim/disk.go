@@ -64,6 +64,9 @@ func (m mount) Rename(from, to string) error {
 	return m.change(func(from string) error { return m.disk.Rename(from, to) }, from)
 }
 
+// Unwrap lets package servertest damage files.
+func (m mount) Unwrap() *faultdisk.Disk { return m.disk }
+
 func (m mount) space(string) (disk.Space, error) {
 	if m.disk.Full() {
 		return disk.Space{Total: diskSize}, nil

@@ -1,0 +1,65 @@
+package servertest
+
+import (
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// A journal has the actions of a run in words, and the first broken rule. It is safe for concurrent
+// use.
+type journal struct {
+	elapsed func() time.Duration
+
+	mu      sync.Mutex
+	actions []string
+	failure string
+}
+
+// notef adds an action, unless a rule is broken already.
+func (j *journal) notef(format string, args ...any) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.failure == "" {
+		j.actions = append(j.actions, j.line(format, args))
+	}
+}
+
+// failf records that a rule is broken, and what was seen. It ignores later calls, because those
+// are mostly consequences.
+func (j *journal) failf(broken rule, format string, args ...any) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.failure == "" {
+		j.actions = append(j.actions, j.line(format, args))
+		j.failure = string(broken)
+	}
+}
+
+func (j *journal) line(format string, args []any) string {
+	text := strings.ReplaceAll(fmt.Sprintf(format, args...), "\n", "\n            ")
+	return fmt.Sprintf("%7.1fs  %s", j.elapsed().Seconds(), text)
+}
+
+func (j *journal) failed() bool {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return j.failure != ""
+}
+
+// report fails the test if a rule is broken. It also logs the actions if the test has failed for
+// another reason.
+func (j *journal) report(t *testing.T, seed uint64) {
+	t.Helper()
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	actions := strings.Join(j.actions, "\n")
+	switch {
+	case j.failure != "":
+		t.Errorf("servertest: seed %d breaks %s\n%s", seed, j.failure, actions)
+	case t.Failed():
+		t.Logf("servertest: the actions of seed %d:\n%s", seed, actions)
+	}
+}

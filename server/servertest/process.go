@@ -1,0 +1,103 @@
+package servertest
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"time"
+
+	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// The Raft groups of a server.
+const (
+	stateGroup = "state"
+	leaseGroup = "lease"
+)
+
+func groups() []string { return []string{stateGroup, leaseGroup} }
+
+// A process is one run of a node, from its start to its exit or crash.
+type process struct {
+	Node
+	machine *sim.Transport
+}
+
+func (p *process) String() string { return p.machine.Local() }
+
+// alive returns false once the process has ended. Its goroutines may still return results then, but
+// no client would get them.
+func (p *process) alive() bool { return p.machine.Context().Err() == nil }
+
+// call calls f with a context that ends after timeout, or with the process.
+func (p *process) call(timeout time.Duration, f func(ctx context.Context, p *process) error) error {
+	ctx, cancel := context.WithTimeout(p.machine.Context(), timeout)
+	defer cancel()
+	return f(ctx, p)
+}
+
+func (p *process) group(name string) *raft.Node {
+	if name == leaseGroup {
+		return p.Server.Leases.Node()
+	}
+	return p.Server.Node
+}
+
+// leads returns the groups that the process leads. p may be nil.
+func (p *process) leads() (led []string) {
+	for _, name := range groups() {
+		if p != nil && p.group(name).Status().Role == raft.Leader {
+			led = append(led, name)
+		}
+	}
+	return led
+}
+
+func (p *process) get(h http.Handler, path string) *httptest.ResponseRecorder {
+	response := httptest.NewRecorder()
+	h.ServeHTTP(response, httptest.NewRequestWithContext(p.machine.Context(), http.MethodGet, "http://localhost/"+path, nil))
+	return response
+}
+
+// ready reports whether /readyz succeeds. p may be nil.
+func (p *process) ready() bool {
+	return p != nil && p.get(p.Server.Health.Readiness(), "readyz").Code == http.StatusOK
+}
+
+// canStop reports whether "parley can-stop" says yes. p may be nil.
+func (p *process) canStop() bool {
+	return p != nil && p.get(p.Admin, "v1/"+adminapi.PathCanStop).Code == http.StatusOK
+}
+
+// complaints returns the problems in the status, and the reasons why the node is not ready.
+func (p *process) complaints() (list []string) {
+	response := p.get(p.Admin, adminapi.PathStatus)
+	var status adminapi.Status
+	if err := json.Unmarshal(response.Body.Bytes(), &status); err != nil || response.Code != http.StatusOK {
+		return []string{fmt.Sprintf("Node.Admin gives no status: %d %s", response.Code, response.Body)}
+	}
+	for _, problem := range status.Problems {
+		list = append(list, problem.Part+": "+problem.Text)
+	}
+	for _, reason := range status.Ready.Reasons {
+		list = append(list, "not ready: "+reason)
+	}
+	return list
+}
+
+// backup returns a backup of the group "state" with all acknowledged writes.
+func (p *process) backup() ([]byte, error) {
+	var backup bytes.Buffer
+	err := p.call(10*time.Second, func(ctx context.Context, p *process) error {
+		if err := p.Server.Node.Barrier(ctx); err != nil {
+			return err
+		}
+		return p.Server.Node.Backup(ctx, &backup)
+	})
+	return backup.Bytes(), err
+}

@@ -1,0 +1,248 @@
+package servertest
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+)
+
+// A rule is an invariant of a service, as a failure prints it. docs/simulation.md has the details.
+//
+// A member is sound if no fault touches it and its disk counts. It is calm if it is ready and its
+// status has no problem.
+type rule string
+
+const (
+	ruleFreshReads rule = "invariant 1: a read that succeeds finds all acknowledged writes, and fencing tokens never fall"
+	ruleReady      rule = "invariant 2: a node that stays ready completes writes and reads"
+	ruleProgress   rule = "invariant 3: a majority without faults keeps the service, its job and its procedures working"
+	ruleCalm       rule = "invariant 4: if a node reports no problems, the job runs and the cluster survives the loss of a node"
+	ruleStop       rule = "invariant 5: a stop that can-stop allows does no harm, and no node exits without a fault of its own"
+	ruleNamed      rule = "invariant 6: a status names a lasting fault, and advises no needless recovery"
+	ruleHealing    rule = "invariant 7: after the faults the cluster heals, and all nodes have exactly the acknowledged writes"
+)
+
+const (
+	maxOutage = 15 * time.Second
+	maxJobGap = 30 * time.Second
+)
+
+// checkRound compares what the members say with what they do. newFault is true if the only fault in
+// force has begun in this round.
+func (c *cluster) checkRound(newFault bool) {
+	jobRuns := c.load.jobRanSince(time.Now().Add(-maxJobGap))
+	said := c.survey()
+	c.noticeReadyDisks()
+	if !c.majorityLost {
+		c.checkAdvice(said)
+		if newFault {
+			c.checkNamed(c.faults[0], said)
+		}
+	}
+	for _, h := range c.members() {
+		c.checkReady(h)
+	}
+	c.checkProgress(jobRuns)
+	if len(said.calm) > 0 && !jobRuns {
+		c.log.failf(ruleCalm, "the job has not run for %v\n%v", maxJobGap, said)
+	}
+	c.checkLossOfMember(said)
+}
+
+func (c *cluster) checkAdvice(said survey) {
+	advice := regexp.MustCompile(`(?i)\brecover\b`)
+	if slices.ContainsFunc(said.texts, advice.MatchString) {
+		c.log.failf(ruleNamed, "a majority has its disks, and a status advises a recovery\n%v", said)
+	}
+}
+
+func (c *cluster) checkNamed(f *fault, said survey) {
+	if f.word == "" || f.onlyIfUnready && c.allReady() {
+		return
+	}
+	if !slices.ContainsFunc(said.texts, regexp.MustCompile("(?i)"+f.word).MatchString) {
+		words := strings.Split(f.word, "|")
+		c.log.failf(ruleNamed, "%s, and no status has one of the words %q\n%v", f.what, words, said)
+	}
+}
+
+// checkReady checks that a member serves while it is ready.
+func (c *cluster) checkReady(h *host) {
+	// Ready promises fresh reads. It does not promise that a majority can save a write.
+	canSave := filter(c.members(), func(h *host) bool { return h.process() != nil && !h.newDisk && !h.diskFaults.Stalled })
+	var err error
+	for range 3 {
+		p := h.process()
+		if !p.ready() {
+			return
+		}
+		err = p.call(requestTimeout, c.load.read)
+		if err == nil && c.isMajority(canSave) {
+			err = p.call(requestTimeout, c.load.write)
+		}
+		if err == nil {
+			return
+		}
+	}
+	if h.process().ready() {
+		c.failf(ruleReady, "%v is ready, and has failed three requests in a row: %v", h, err)
+	}
+}
+
+func (c *cluster) checkProgress(jobRuns bool) {
+	sound := c.soundMajority()
+	if sound == nil {
+		return
+	}
+	if !c.within(maxOutage, c.writes) {
+		c.failf(ruleProgress, "%v are sound, and no write succeeds for %v", sound, maxOutage)
+	}
+	if !jobRuns {
+		c.failf(ruleProgress, "%v are sound, and the job has not run for %v", sound, maxJobGap)
+	}
+	for _, h := range sound {
+		if c.linksWork() && !c.becomesReady(h, maxOutage) {
+			c.failf(ruleProgress, "%v are sound, and %v is not ready for %v", sound, h, maxOutage)
+		}
+	}
+}
+
+// checkLossOfMember stops or kills a member if the nodes have said that this is safe, and starts it
+// again. It does so in two rounds of three.
+func (c *cluster) checkLossOfMember(said survey) {
+	h, gently, skip := c.victim(), c.rand.IntN(2) == 0, c.rand.IntN(3) == 0
+	switch {
+	case skip || h.process() == nil || c.log.failed():
+		return
+	case gently || len(said.calm) == 0:
+		if !c.stopIfAllowed(h) {
+			return
+		}
+	default:
+		c.log.notef("%v report no problems, so kill %s", said.calm, withRole(h))
+		h.supervisor.crash()
+		if !c.within(maxOutage, c.writes) {
+			c.failf(ruleCalm, "no write succeeds for %v", maxOutage)
+		}
+	}
+	c.log.notef("start %v again", h)
+	c.start(h)
+	if !c.becomesReady(h, 30*time.Second) && len(said.calm) == len(c.members()) {
+		c.failf(ruleCalm, "no member had problems, and %v is not ready 30 s after its start", h)
+	}
+}
+
+// stopIfAllowed stops a member with SIGTERM if can-stop says yes, and checks that this was true.
+func (c *cluster) stopIfAllowed(h *host) (stopped bool) {
+	c.noticeReadyDisks()
+	faultless := c.allSound() && c.allReady()
+	if !c.within(5*time.Second, func() bool { return h.process().canStop() }) {
+		if faultless {
+			c.failf(ruleStop, "there is no fault, and can-stop says no for %v", h)
+		}
+		return false
+	}
+	if !c.writes() { // then the stop cannot be blamed
+		return false
+	}
+	c.log.notef("can-stop says yes, so %s gets SIGTERM", withRole(h))
+	began := time.Now()
+	c.terminate(h)
+	if !c.within(10*time.Second, c.writes) {
+		c.failf(ruleStop, "no write succeeds for 10 s")
+	}
+	if faultless {
+		time.Sleep(requestTimeout)
+		if f, failed := c.load.failedSince(began, h.name); failed {
+			c.failf(ruleStop, "a write on %s has failed: %v", f.node, f.err)
+		}
+	}
+	return true
+}
+
+// checkHealed checks a cluster whose faults have ended.
+func (c *cluster) checkHealed() {
+	const limit = 90 * time.Second
+	began := time.Now()
+	calm := func() bool { return c.allReady() && len(c.survey().calm) == len(c.members()) }
+	if c.within(limit, func() bool { return c.load.jobRanSince(began) && calm() }) {
+		return
+	}
+	if c.load.jobRanSince(began) {
+		c.failf(ruleHealing, "there has been no fault for %v, and some members still have problems", limit)
+	} else {
+		c.failf(ruleHealing, "there has been no fault for %v, and the job has not run", limit)
+	}
+}
+
+// checkData ends the workload, and checks the data of a healed cluster.
+func (c *cluster) checkData() {
+	c.load.stop()
+	var err error
+	equal := func() bool {
+		err = c.compareBackups()
+		return err == nil
+	}
+	if !c.within(2*requestTimeout, equal) { // late writes and the jobs of the service may still change the state
+		c.failf(ruleHealing, "%v", err)
+		return
+	}
+	acknowledged, dropped := c.load.outcomes()
+	if err := c.readAll(acknowledged, true); err != nil {
+		c.failf(ruleHealing, "an acknowledged key: %v", err)
+	}
+	if err := c.readAll(dropped, false); err != nil {
+		c.failf(ruleHealing, "a key whose write has returned raft.ErrDropped: %v", err)
+	}
+}
+
+func (c *cluster) compareBackups() error {
+	members := c.members()
+	var first []byte
+	for i, h := range members {
+		p := h.process()
+		if p == nil {
+			return fmt.Errorf("%v does not run", h)
+		}
+		backup, err := p.backup()
+		switch {
+		case err != nil:
+			return fmt.Errorf("the backup of %v fails: %w", h, err)
+		case i == 0:
+			first = backup
+		case !bytes.Equal(backup, first):
+			return fmt.Errorf("the backups of %v and %v differ, with %d and %d bytes: either their states differ, or Snapshot does not sort",
+				members[0], h, len(first), len(backup))
+		}
+	}
+	return nil
+}
+
+// readAll returns an error unless a member finds all keys, or none of them.
+func (c *cluster) readAll(keys []string, wanted bool) error {
+	h := c.members()[0]
+	p := h.process()
+	if p == nil {
+		return fmt.Errorf("%v does not run", h)
+	}
+	var reads errgroup.Group
+	reads.SetLimit(32) // concurrent reads share their messages
+	for _, key := range keys {
+		reads.Go(func() error {
+			return p.call(requestTimeout, func(ctx context.Context, p *process) error {
+				found, err := p.Read(ctx, key)
+				if err == nil && found != wanted {
+					return fmt.Errorf("a read of %s on %v returns %v", key, p, found)
+				}
+				return err
+			})
+		})
+	}
+	return reads.Wait()
+}

@@ -1,0 +1,83 @@
+package servertest_test
+
+import (
+	"context"
+	"encoding/json"
+	"io"
+	"maps"
+	"sync"
+	"testing"
+
+	"go.uber.org/goleak"
+
+	"github.com/parley-go/parley/admin"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/server"
+	"github.com/parley-go/parley/server/servertest"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// A keySet is a state machine that counts how often each key was written.
+type keySet struct {
+	mu     sync.Mutex
+	counts map[string]int
+}
+
+func newKeySet() *keySet { return &keySet{counts: map[string]int{}} }
+
+func (s *keySet) Apply(commands []raft.Command) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, c := range commands {
+		s.counts[string(c.Data)]++
+	}
+	return nil
+}
+
+func (s *keySet) Snapshot() (func(io.Writer) error, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	counts := maps.Clone(s.counts)
+	return func(w io.Writer) error { return json.NewEncoder(w).Encode(counts) }, nil
+}
+
+func (s *keySet) Restore(r io.Reader) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	clear(s.counts)
+	return json.NewDecoder(r).Decode(&s.counts)
+}
+
+// has returns false also for a key that was applied twice.
+func (s *keySet) has(key string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.counts[key] == 1
+}
+
+func startNode(config server.Config) (servertest.Node, error) { return startWith(config, newKeySet()) }
+
+func startWith(config server.Config, keys *keySet) (servertest.Node, error) {
+	config.Raft.StateMachine = keys
+	s, err := server.Start(config)
+	if err != nil {
+		return servertest.Node{}, err
+	}
+	page, err := admin.New(admin.Config{}, admin.Raft("state", s.Node), admin.Leases("lease", s.Leases),
+		admin.Gossip("members", s.Cluster), admin.Transport("network", s.Transport))
+	write := func(ctx context.Context, key string) error {
+		_, err := s.Propose(ctx, []byte(key))
+		return err
+	}
+	read := func(ctx context.Context, key string) (bool, error) {
+		err := s.Node.Barrier(ctx)
+		return keys.has(key), err
+	}
+	return servertest.Node{Server: s, Admin: page, Write: write, Read: read}, err
+}
+
+func TestServiceKeepsTheRules(t *testing.T) {
+	sim.Seeds(t, 3, func(t *testing.T, seed uint64) { servertest.Run(t, seed, startNode) })
+}

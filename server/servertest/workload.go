@@ -1,0 +1,181 @@
+package servertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/lease"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+const (
+	requestTimeout = 5 * time.Second
+	maxRequestGap  = 400 * time.Millisecond
+	jobPeriod      = 5 * time.Second
+)
+
+// A workload is the clients and the periodic job of the service. It remembers what the service has
+// promised them. It is safe for concurrent use.
+type workload struct {
+	world *sim.World
+	log   *journal
+	ctx   context.Context // ends with stop
+	stop  context.CancelFunc
+
+	mu           sync.Mutex
+	keys         int      // number of keys so far
+	acknowledged []string // in the order of the answers
+	dropped      []string // got raft.ErrDropped
+	failures     []failedWrite
+	lastJob      time.Time // when the job has last done its work
+	token        lease.Token
+}
+
+// A failedWrite is a write of a client that has got an error.
+type failedWrite struct {
+	node  string
+	began time.Time
+	err   error
+}
+
+func newWorkload(w *sim.World, log *journal) *workload {
+	l := &workload{world: w, log: log}
+	l.ctx, l.stop = context.WithCancel(context.Background())
+	return l
+}
+
+// start sends requests to all running nodes until stop is called, whether they are ready or not.
+func (l *workload) start(hosts []*host) {
+	r := l.world.Rand("load")
+	go func() {
+		for wait.Slept(l.ctx, randomDuration(r, maxRequestGap)) {
+			p, request := oneOf(r, hosts...).process(), oneOf(r, l.writeAsClient, l.writeAsClient, l.read)
+			if p != nil {
+				go func() { _ = p.call(requestTimeout, request) }() // errors are normal under faults
+			}
+		}
+	}()
+}
+
+func (l *workload) writeAsClient(ctx context.Context, p *process) error {
+	began := time.Now()
+	err := l.write(ctx, p)
+	if err != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.failures = append(l.failures, failedWrite{p.String(), began, err})
+	}
+	return err
+}
+
+// failedSince returns a write of a client that has begun since a time and has failed, on another
+// node than the given one.
+func (l *workload) failedSince(since time.Time, except string) (failedWrite, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, f := range l.failures {
+		if !f.began.Before(since) && f.node != except {
+			return f, true
+		}
+	}
+	return failedWrite{}, false
+}
+
+// write writes a new key.
+func (l *workload) write(ctx context.Context, p *process) error {
+	key := l.newKey()
+	err := p.Write(ctx, key)
+	if !p.alive() {
+		return errors.New("the process has ended")
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	switch {
+	case err == nil:
+		l.acknowledged = append(l.acknowledged, key)
+	case errors.Is(err, raft.ErrDropped):
+		l.dropped = append(l.dropped, key)
+	}
+	return err
+}
+
+func (l *workload) newKey() string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.keys++
+	return fmt.Sprint("key", l.keys)
+}
+
+// read checks that a node has the latest and the first acknowledged key.
+func (l *workload) read(ctx context.Context, p *process) error {
+	acknowledged, _ := l.outcomes()
+	if len(acknowledged) == 0 {
+		return nil
+	}
+	for _, key := range []string{acknowledged[len(acknowledged)-1], acknowledged[0]} {
+		found, err := p.Read(ctx, key)
+		if err != nil {
+			return err
+		}
+		if !found && p.alive() {
+			l.log.failf(ruleFreshReads, "a read on %v does not find %s, which was acknowledged before", p, key)
+		}
+	}
+	return nil
+}
+
+// outcomes returns the keys that must be stored, and those that must not.
+func (l *workload) outcomes() (acknowledged, dropped []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clip(l.acknowledged), slices.Clip(l.dropped)
+}
+
+// forgetAcknowledged is for a recovery, which may lose acknowledged writes.
+func (l *workload) forgetAcknowledged() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.acknowledged = nil
+}
+
+// runJob runs the periodic job on one node. The job writes a key. It sets no deadline, as many
+// real jobs do not.
+func (l *workload) runJob(ctx context.Context, p *process) error {
+	return p.Server.Leases.Every(ctx, "servertest", jobPeriod, func(ctx context.Context, _ time.Time, token lease.Token) error {
+		if ctx.Err() == nil && p.alive() {
+			l.checkToken(p, token)
+		}
+		if l.ctx.Err() != nil {
+			return nil
+		}
+		if l.write(ctx, p) != nil {
+			return ctx.Err() // any other error would stop the server
+		}
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		l.lastJob = time.Now()
+		return nil
+	})
+}
+
+func (l *workload) checkToken(p *process, token lease.Token) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if token < l.token {
+		l.log.failf(ruleFreshReads, "the job on %v gets the fencing token %d after %d", p, token, l.token)
+	}
+	l.token = token
+}
+
+// jobRanSince reports whether the job has done its work since a time.
+func (l *workload) jobRanSince(t time.Time) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.lastJob.After(t)
+}
