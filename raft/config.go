@@ -249,6 +249,9 @@ func (c *Config) coreConfig(disk uint64) core.Config {
 	if c.LeaseReads {
 		config.Lease = c.Election - c.MaxClockDrift
 	}
+	if guarded, ok := c.Storage.(interface{ NewGroupObstacle() string }); ok { // that of package server
+		config.NewGroupObstacle = guarded.NewGroupObstacle
+	}
 	return config
 }
 

@@ -59,6 +59,10 @@ type Config struct {
 	// confirmed it. It must be shorter than Election by at least as much as one clock can
 	// gain on another in this time. 0 disables leases. See section 6.4.1.
 	Lease time.Duration
+	// NewGroupObstacle, if set, returns why the group must not be started, or "". While there is a
+	// reason, a node with an empty log neither campaigns nor votes for another empty node. It still
+	// follows a leader. The function must not block.
+	NewGroupObstacle func() string
 }
 
 // A Core is one node of the protocol. The package documentation shows how to use it. It

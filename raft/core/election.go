@@ -15,6 +15,14 @@ func (c *Core) mayCampaign() bool {
 	return voter && !c.installingSnapshot && !c.failed
 }
 
+// newGroupObstacle returns why this node must not help to start the group, or "".
+func (c *Core) newGroupObstacle() string {
+	if c.log.last() > 0 || c.config.NewGroupObstacle == nil {
+		return ""
+	}
+	return c.config.NewGroupObstacle()
+}
+
 // startPreVote asks the other voters whether they would vote for this node (section 9.6).
 // If a majority would, the node starts an election. This keeps a node that cannot win from
 // disturbing the group.
@@ -23,8 +31,16 @@ func (c *Core) startPreVote() {
 		c.electionDeadline = c.now + c.randomDuration(c.config.Election, 2*c.config.Election)
 		return
 	}
+	if obstacle := c.newGroupObstacle(); obstacle != "" {
+		c.becomeFollower(c.term, "")
+		c.noLeader = noLeaderReport{reason: obstacle, isObstacle: true}
+		c.electionDeadline = c.now + c.randomDuration(c.config.Election/2, c.config.Election)
+		return
+	}
 	if c.role == PreCandidate {
 		c.noLeader = c.diagnoseNoLeader()
+	} else if c.noLeader.isObstacle {
+		c.noLeader = noLeaderReport{}
 	}
 	c.becomeFollower(c.term, "")
 	c.role = PreCandidate
@@ -99,6 +115,9 @@ func (c *Core) hasLiveLeader(m *Message) bool {
 func (c *Core) handleVoteRequest(m *Message) {
 	reply := Message{Kind: MsgVoteReply, To: m.From, ToDisk: m.Disk, Term: c.term, Commit: c.commitIndex}
 	ok := c.isUpToDate(m)
+	if m.Index == 0 && c.newGroupObstacle() != "" {
+		ok = false
+	}
 	switch {
 	case m.Kind == MsgPreVote:
 		reply.Kind = MsgPreVoteReply

@@ -8,8 +8,9 @@ import (
 
 // A noLeaderReport says why the last attempt of this node to become the leader has failed.
 type noLeaderReport struct {
-	missing []string
-	reason  string
+	missing    []string
+	reason     string
+	isObstacle bool // the reason is from Config.NewGroupObstacle
 }
 
 // MissingVoters returns the voters that did not count when this node tried to become the
