@@ -27,7 +27,16 @@
 // A node that is not among the voters waits, and is not ready, until an operator adds it. There are
 // two Raft groups, "state" and "lease", so add it to both. No node is added or removed by itself.
 //
-// /readyz fails while the node has not caught up, has no majority, or is stopping, and says why.
+// A node with an empty disk does not help to start a group if gossip shows a node that has data of
+// it. So let Seeds name all nodes, also later ones. To begin anew on purpose, stop all nodes first.
+// A single first voter whose Seeds do not answer begins after 10 s.
+//
+// A node takes and renews leases only while it is ready in the group "state". So a node that is cut
+// off, removed, or not added yet leaves the jobs to others. If that group has no leader for about the
+// TTL, all leases end.
+//
+// /readyz fails while the node has not caught up, has no majority, or is stopping, and says why. It shows
+// that reads are fresh. Whether a majority can also save is in the status of package admin.
 // /healthz succeeds as long as the server runs. If the disk or the state machine fails, Run returns
 // the cause, so that the process can end.
 package server

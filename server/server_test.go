@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"flag"
 	"io"
@@ -21,6 +22,7 @@ import (
 
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/server"
+	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/tcp"
 )
 
@@ -223,6 +225,25 @@ func TestProposeRenewsItsSession(t *testing.T) {
 	count, err := s.Propose(t.Context(), nil)
 	require.NoError(t, err)
 	require.Equal(t, "2", string(count))
+}
+
+func TestAllowAndVerifyNameReachTheTransport(t *testing.T) {
+	t.Parallel()
+	shared := filepath.Join(certificates(t, "shared"), "shared")
+	anyName := func(_ string, leaf *x509.Certificate) error { return leaf.VerifyHostname("shared") }
+	config := configure(t, "-name", "a", "-voters", "a", "-certificates", shared)
+	config.VerifyName = anyName
+	config.Allow = func(peer, _ string, _ bool) bool { return peer != "client" }
+	s := start(t, config)
+
+	tls, err := tcp.LoadTLS(shared, nil)
+	require.NoError(t, err)
+	resolve := func(string) (string, error) { return s.Transport.Addr().String(), nil }
+	client, err := tcp.Listen("client", "127.0.0.1:0", tcp.Config{TLS: tls, VerifyName: anyName, Resolve: resolve})
+	require.NoError(t, err)
+	defer client.Close()
+	_, err = client.Call(t.Context(), "a", "raft", nil)
+	require.ErrorIs(t, err, transport.ErrDenied)
 }
 
 func TestMistakesAreErrorsAtTheStart(t *testing.T) {

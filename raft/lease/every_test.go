@@ -2,7 +2,6 @@ package lease
 
 import (
 	"context"
-	"fmt"
 	"slices"
 	"sync"
 	"testing"
@@ -12,6 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/sim"
 )
 
@@ -281,7 +281,7 @@ func TestWhatANonMemberMayRequest(t *testing.T) {
 			require.NoError(t, err, kind)
 		}
 		_, err = w.Join("outsider").Call(background, "a", clockService, nil)
-		require.ErrorContains(t, err, fmt.Sprintf("%q is not a member", "outsider"))
+		require.ErrorIs(t, err, transport.ErrDenied)
 		require.NoError(t, held.Context().Err())
 	})
 }

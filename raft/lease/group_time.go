@@ -122,7 +122,7 @@ func (c *groupClock) ask(ctx context.Context, voter string, start moment) time.T
 func (c *groupClock) serve(isMember func(node string) bool) (stop func()) {
 	return c.transport.Serve(clockService, func(_ context.Context, from string, _ []byte) ([]byte, error) {
 		if !isMember(from) {
-			return nil, fmt.Errorf("lease: node %q is not a member of the group", from)
+			return nil, fmt.Errorf("%w: node %q is not a member of the group of the leases", transport.ErrDenied, from)
 		}
 		reading := clockReading(c.local().wall.UnixNano())
 		return reading.append(nil), nil

@@ -1,0 +1,237 @@
+package server_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/lease"
+	"github.com/parley-go/parley/server"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// A site runs servers on simulated machines. One DNS name stands for all of them.
+type site struct {
+	*sim.World
+	voters   []string
+	machines map[string]*sim.Transport
+	servers  map[string]*server.Server
+}
+
+// simulate calls f when the first voters are ready and have applied one command, and when more
+// voters have been added.
+func simulate(t *testing.T, seed uint64, voters, more []string, f func(t *testing.T, s *site)) {
+	sim.Run(t, sim.Config{Seed: seed}, func(w *sim.World) {
+		t, s := w.T(), &site{w, voters, map[string]*sim.Transport{}, map[string]*server.Server{}}
+		all := slices.Concat(voters, more)
+		for _, name := range all {
+			s.machines[name] = w.Join(name)
+		}
+		w.SetDNS("nodes", all...)
+		defer s.stopAll()
+		for _, name := range all {
+			s.start(name)
+		}
+		first := s.servers[voters[0]]
+		_, err := first.Propose(s.within(time.Minute), nil)
+		require.NoError(t, err)
+		for _, name := range more {
+			for group := range first.Host.Nodes() {
+				require.NoError(t, group.AddVoter(s.within(time.Minute), name))
+			}
+		}
+		s.requireReady(all...)
+		f(t, s)
+	})
+}
+
+func (s *site) within(d time.Duration) context.Context {
+	ctx, cancel := context.WithTimeout(context.Background(), d)
+	s.T().Cleanup(cancel)
+	return ctx
+}
+
+func (s *site) start(name string) {
+	if s.machines[name] == nil {
+		s.machines[name] = s.Restart(name, nil)
+	}
+	started, err := server.Start(server.Config{
+		Cluster: "test", Name: name, Voters: s.voters, Seeds: []string{"nodes:7946"}, Dir: "/data", Plaintext: true,
+		Raft: raft.Config{StateMachine: &counter{}}, Logger: slog.New(slog.DiscardHandler), Machine: s.machines[name],
+	})
+	require.NoError(s.T(), err)
+	s.servers[name] = started
+}
+
+func (s *site) crash(name string) {
+	s.Crash(name)
+	_ = s.servers[name].Close() // fails, because the disk is gone
+	delete(s.servers, name)
+	delete(s.machines, name)
+}
+
+// loseDisks crashes nodes, and later starts them with empty disks and new addresses.
+func (s *site) loseDisks(names ...string) {
+	for _, name := range names {
+		s.crash(name)
+		s.Wipe(name)
+		s.Renumber(name)
+	}
+	time.Sleep(5 * time.Second)
+	for _, name := range names {
+		s.start(name)
+	}
+}
+
+func (s *site) stopAll() {
+	var closing sync.WaitGroup
+	for _, running := range s.servers {
+		closing.Go(func() { _ = running.Close() })
+	}
+	closing.Wait()
+}
+
+func (s *site) requireReady(names ...string) {
+	s.T().Helper()
+	for _, name := range names {
+		for group := range s.servers[name].Host.Nodes() {
+			require.NoError(s.T(), group.Ready(s.within(time.Minute)), name)
+		}
+	}
+}
+
+func TestEmptyFirstVotersStartNoSecondCluster(t *testing.T) {
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
+		voters := []string{"a", "b", "c"}[:1+seed%2*2]
+		simulate(t, seed, voters, []string{"d", "e"}, func(t *testing.T, s *site) {
+			if len(voters) == 1 {
+				s.crash("e") // otherwise d and e are a majority
+			}
+			s.loseDisks(voters...)
+			requireWaiting := func() {
+				time.Sleep(12 * time.Second)
+				for _, name := range voters {
+					for group := range s.servers[name].Host.Nodes() {
+						status := group.Status()
+						require.Zero(t, status.Last, name)
+						require.Regexp(t, `the nodes \["d".*have data of this group`, status.NoLeaderReason)
+					}
+				}
+			}
+			requireWaiting()
+			others := slices.DeleteFunc([]string{"d", "e"}, func(name string) bool { return s.servers[name] == nil })
+			for _, name := range others {
+				s.crash(name)
+			}
+			requireWaiting() // the nodes with data may only be restarting
+
+			for _, name := range others {
+				s.Wipe(name)
+				s.start(name)
+			}
+			s.requireReady(voters...)
+		})
+	})
+}
+
+func TestEmptyFirstVoterRejoinsItsCluster(t *testing.T) {
+	simulate(t, 1, []string{"a"}, []string{"b", "c"}, func(t *testing.T, s *site) {
+		s.loseDisks("a")
+		s.requireReady("a")
+		count, err := s.servers["a"].Propose(s.within(time.Minute), nil)
+		require.NoError(t, err)
+		require.Equal(t, "2", string(count))
+	})
+}
+
+func TestSingleVoterStartsAlthoughItsSeedsAreDown(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		s := &site{w, []string{"a"}, map[string]*sim.Transport{"a": w.Join("a"), "b": w.Join("b")}, map[string]*server.Server{}}
+		w.SetDNS("nodes", "a", "b")
+		defer s.stopAll()
+		s.start("a")
+		time.Sleep(5 * time.Second)
+		require.Contains(w.T(), s.servers["a"].Node.Status().NoLeaderReason, "still looking")
+		s.requireReady("a")
+	})
+}
+
+// runJob starts a periodic job that proposes a command, and counts the commands that succeed.
+func (s *site) runJob(name string, done *atomic.Int64) {
+	node := s.servers[name]
+	node.Go(func(ctx context.Context) error {
+		return node.Leases.Every(ctx, "job", 2*time.Second, func(ctx context.Context, _ time.Time, _ lease.Token) error {
+			if _, err := node.Propose(ctx, nil); err != nil {
+				return ctx.Err()
+			}
+			done.Add(1)
+			return nil
+		})
+	})
+}
+
+func TestNodeThatIsNotReadyLeavesTheJobToOthers(t *testing.T) {
+	for fault, cause := range map[string]func(t *testing.T, s *site){
+		"it is removed": func(t *testing.T, s *site) {
+			require.NoError(t, s.servers["a"].Node.Remove(s.within(time.Minute), "b"))
+		},
+		"it is cut off from the leader of the state": func(_ *testing.T, s *site) {
+			s.Cut("a", "b")
+			s.Cut("b", "a")
+		},
+	} {
+		t.Run(fault, func(t *testing.T) {
+			simulate(t, 1, []string{"a", "b", "c"}, nil, func(t *testing.T, s *site) {
+				require.NoError(t, s.servers["a"].Node.TransferLeadership(s.within(time.Minute), "a"))
+				require.NoError(t, s.servers["c"].Leases.Node().TransferLeadership(s.within(time.Minute), "c"))
+				var byB, byC atomic.Int64
+				s.runJob("b", &byB)
+				time.Sleep(3 * time.Second)
+				require.Positive(t, byB.Load())
+				cause(t, s)
+				time.Sleep(4 * time.Second)
+				s.runJob("c", &byC)
+				time.Sleep(lease.DefaultTTL + 4*time.Second)
+				require.GreaterOrEqual(t, byC.Load(), int64(2))
+				require.Contains(t, s.servers["b"].Leases.Stats().PauseReason, `group "state"`)
+			})
+		})
+	}
+}
+
+func TestNodeThatWaitsToBeAddedTakesNoLease(t *testing.T) {
+	simulate(t, 1, []string{"a"}, nil, func(t *testing.T, s *site) {
+		s.machines["b"] = s.Join("b")
+		s.start("b")
+		_, err := s.servers["b"].Leases.AcquireWithin(t.Context(), "x", 5*time.Second)
+		require.ErrorContains(t, err, "not a member of any group yet")
+		require.NoError(t, s.servers["a"].Node.AddVoter(s.within(time.Minute), "b"))
+		_, err = s.servers["b"].Leases.AcquireWithin(t.Context(), "x", 5*time.Second)
+		require.NoError(t, err)
+	})
+}
+
+func TestIdleConnectionIsClosed(t *testing.T) {
+	simulate(t, 1, []string{"a"}, nil, func(t *testing.T, s *site) {
+		s.servers["a"].Serve(":80", http.NotFoundHandler())
+		conn, err := s.Join("client").DialContext(t.Context(), "tcp", "a:80")
+		require.NoError(t, err)
+		defer conn.Close()
+		_, err = fmt.Fprint(conn, "GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n")
+		require.NoError(t, err)
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(3*time.Minute)))
+		answer, err := io.ReadAll(conn)
+		require.NoError(t, err)
+		require.Contains(t, string(answer), "200 OK")
+	})
+}

@@ -1,0 +1,124 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/wal"
+)
+
+// Raft lets the first voters start a group if all their disks are empty. After the group has grown,
+// other nodes may have its data even then. So every node tells in a gossip value whether it has data
+// of a group, and an empty node helps to start the group only if it knows of no such node.
+
+const (
+	valuePrefix = "parley." // the name of the group follows
+	hasData     = "data"
+	isOpening   = "opening" // the node has not read its log yet
+
+	// maxSearch is how long an empty node waits for the first answer of another node. Nodes that have
+	// lost a member try its address about every five seconds.
+	maxSearch = 10 * time.Second
+	// spreadTime is the time that the values of all members get after that answer.
+	spreadTime = time.Second
+	dataPoll   = 250 * time.Millisecond
+)
+
+// A newGroupGuard decides whether this node may help to start a group.
+type newGroupGuard struct {
+	group   string
+	node    string
+	cluster *gossip.Cluster
+	logger  *slog.Logger
+
+	mu        sync.Mutex
+	searching bool              // guarded by mu
+	others    map[string]string // the values of other nodes, if they are set; guarded by mu
+}
+
+// A guardedLog is a log that passes on the decision of a guard to its raft.Node.
+type guardedLog struct {
+	*wal.Log
+	guard *newGroupGuard
+}
+
+// NewGroupObstacle returns why this node must not help to start the group, or "".
+func (l guardedLog) NewGroupObstacle() string { return l.guard.obstacle() }
+
+func (g *newGroupGuard) obstacle() string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	nodes := map[string][]string{}
+	for _, name := range slices.Sorted(maps.Keys(g.others)) {
+		value := g.others[name]
+		nodes[value] = append(nodes[value], name)
+	}
+	switch {
+	case len(nodes[hasData]) > 0:
+		return fmt.Sprintf("the nodes %q have data of this group, so this empty node starts no new one and waits for their leader; "+
+			"see their status, and add this node again if it was removed", nodes[hasData])
+	case len(nodes[isOpening]) > 0:
+		return fmt.Sprintf("the nodes %q are still reading their disks, which may have data of this group", nodes[isOpening])
+	case g.searching:
+		return "this empty node is still looking for nodes that have data of this group"
+	}
+	return ""
+}
+
+// search ends the search when this node knows the cluster, or when no other node answers.
+func (g *newGroupGuard) search(ctx context.Context) {
+	limited, cancel := context.WithTimeout(ctx, maxSearch)
+	defer cancel()
+	if g.cluster.Ready(limited) == nil && g.cluster.Status().Members > 1 {
+		_ = wait.Sleep(ctx, spreadTime) // ctx is checked below
+	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.searching = ctx.Err() != nil
+}
+
+// watchMembers follows the values of the other nodes. A node with data still counts when it has
+// failed or left, because it may only be restarting. It stops counting when it returns without data.
+func (g *newGroupGuard) watchMembers(ctx context.Context) {
+	for event := range g.cluster.Events(ctx) {
+		name, value := event.Member.Name, event.Member.Value(valuePrefix+g.group)
+		isGone := event.Kind == gossip.Failed || event.Kind == gossip.Left
+		g.mu.Lock()
+		switch {
+		case name == g.node, value == isOpening && g.others[name] == hasData:
+		case value == "", value == isOpening && isGone:
+			delete(g.others, name)
+		default:
+			g.others[name] = value
+		}
+		g.mu.Unlock()
+	}
+}
+
+// announceData tells the other nodes as soon as a node has data. An entry that it gets after its
+// start counts only when it is committed, because the first start of the group may still fail.
+func (g *newGroupGuard) announceData(ctx context.Context, node *raft.Node) {
+	if node.Status().Last == 0 {
+		g.announce("")
+		for node.Status().Commit == 0 {
+			if !wait.Slept(ctx, dataPoll) {
+				return
+			}
+		}
+	}
+	g.announce(hasData)
+}
+
+func (g *newGroupGuard) announce(value string) {
+	if err := g.cluster.Set(valuePrefix+g.group, value); err != nil && g.cluster.Status().Err == nil {
+		g.logger.Warn("server: other nodes do not learn whether this node has data", "group", g.group, "error", err)
+	}
+}
