@@ -193,3 +193,15 @@ func ExampleLeases_Revoke() {
 	// import/42 of worker true <nil>
 	// lost: 1
 }
+
+// A monitor reports periodic jobs that do not run. Package admin does the same.
+func ExampleOverdueJob() {
+	leases, stop := start()
+	defer stop()
+	overdue := leases.Stats().Overdue
+	for _, job := range overdue {
+		fmt.Printf("%s is %v late: %s\n", job.Name, job.Late.Round(time.Second), job.Reason)
+	}
+	fmt.Println(len(overdue), "jobs are overdue")
+	// Output: 0 jobs are overdue
+}
