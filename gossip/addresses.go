@@ -3,6 +3,7 @@ package gossip
 import (
 	"fmt"
 	"net"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -79,6 +80,20 @@ func (a *Addresses) canAdvertise(address string) bool {
 		}
 	}
 	return !lacksHost(address) || len(a.seeds) == 0 && strings.HasPrefix(address, ":")
+}
+
+// hasOnlyOtherSeeds reports whether there are seeds, and a node is not among them. Other nodes then
+// learn its address only from gossip.
+func (a *Addresses) hasOnlyOtherSeeds(node string) bool {
+	_, isSeed := a.seeds[node]
+	return len(a.seeds) > 0 && !isSeed
+}
+
+// hasPortZero reports whether an address has the port with which a listener asks for any free one.
+func hasPortZero(address string) bool {
+	_, port, _ := net.SplitHostPort(address) // other forms have no port
+	number, err := strconv.Atoi(port)
+	return err == nil && number == 0
 }
 
 // lacksHost reports whether the host of an address is empty or unspecified.

@@ -58,6 +58,8 @@ type Config struct {
 	// Required with Addresses, and then it should name a host: ":7946" and "[::]:7946" work
 	// only on a single machine. Start accepts them, with a warning, if a seed of Addresses
 	// has a loopback address or no host. Without any seed it accepts only the first form.
+	// Port 0 is refused on a node that joins through other seeds: use the address that the
+	// transport reports after Listen. A seed gets a warning.
 	Address string
 	// Values are the first values of this node: see Cluster.Set.
 	Values map[string]string
@@ -93,9 +95,9 @@ type Config struct {
 
 	// Discover returns addresses of seeds whose names are not known in advance: see DNS. They may
 	// be down, and may include this node, which starts a cluster of its own if there is no other.
-	// The node calls Discover every few seconds while it is alone, has no quorum or has just lost
-	// a member, and otherwise once a minute. Discover must return when ctx ends. It needs Cluster,
-	// Addresses, and transport/tcp.
+	// The node calls Discover every few seconds while it is alone, has no quorum, has just lost a
+	// member or gets errors, and otherwise once a minute. Discover must return when ctx ends. It needs
+	// Cluster, Addresses, and transport/tcp.
 	Discover func(ctx context.Context) (addresses []string, err error)
 }
 
@@ -131,6 +133,9 @@ func (c Config) withDefaults() (Config, error) {
 	check.Field(len(c.Address) <= MaxAddress, "Address", fmt.Sprintf("%d bytes long", len(c.Address)), fmt.Sprintf("at most %d", MaxAddress))
 	check.Field(c.Addresses == nil || c.Address != "", "Address", "empty", "set if Addresses is")
 	check.Field(c.Addresses == nil || c.Addresses.canAdvertise(c.Address), "Address", fmt.Sprintf("%q", c.Address), "the IP address or name at which the other nodes reach this one, such as 127.0.0.1 on a single machine")
+	if c.Addresses != nil && (c.Discover != nil || c.Transport != nil && c.Addresses.hasOnlyOtherSeeds(c.Transport.Local())) {
+		check.Field(!hasPortZero(c.Address), "Address", fmt.Sprintf("%q", c.Address), "an address with a port other than 0, at which the other nodes can answer: use the Addr of the transport after Listen")
+	}
 	if c.Discover != nil {
 		_, identifies := service.Find[identifier](c.Transport)
 		check.Field(identifies, "Transport", fmt.Sprintf("a %T", c.Transport), "from transport/tcp if Discover is set")

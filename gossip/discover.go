@@ -99,7 +99,12 @@ func (c *Cluster) runDiscovery() {
 	ticker := time.NewTicker(c.config.Interval)
 	defer ticker.Stop()
 	for pause := 1; ; pause = min(2*pause, maxPause) {
-		d.report(d.round())
+		addresses, err := d.lookUp()
+		lookupFails := err != nil
+		if !lookupFails {
+			err = d.identify(addresses)
+		}
+		d.report(err, lookupFails)
 		for waited, members := 0, c.Status().Members; waited < pause; waited++ {
 			select {
 			case <-ticker.C:
@@ -109,34 +114,46 @@ func (c *Cluster) runDiscovery() {
 			before := members
 			if members = c.Status().Members; members < before {
 				pause = 1 // a seed that restarts may know no other node
-			} else if d.missesCluster() {
+			} else if lookupFails || d.missesCluster() {
 				pause = min(pause, maxPauseWhileMissing)
 			}
 		}
 	}
 }
 
-// missesCluster reports whether most of the cluster may be at addresses that this node does not know.
 func (d *discovery) missesCluster() bool {
-	c := d.cluster
-	c.mu.Lock()
-	defer c.mu.Unlock()
+	d.cluster.mu.Lock()
+	defer d.cluster.mu.Unlock()
+	return d.cluster.missesCluster()
+}
+
+// missesCluster reports whether most of the cluster may be at addresses that this node does not know.
+// Called with mu held.
+func (c *Cluster) missesCluster() bool {
 	return c.err() == nil && (c.core.liveMembers() == 1 || c.core.hearsNothing() || !c.core.hasQuorum())
 }
 
-// round asks some addresses for their names, and makes these nodes seeds. It returns an error if
-// none has answered.
-func (d *discovery) round() error {
-	c := d.cluster
-	ctx, cancel := context.WithTimeout(c.ctx, max(discoverTimeout*c.config.Interval, 5*time.Second))
+func (d *discovery) withTimeout() (context.Context, context.CancelFunc) {
+	return context.WithTimeout(d.cluster.ctx, max(discoverTimeout*d.cluster.config.Interval, 5*time.Second))
+}
+
+// lookUp calls Config.Discover.
+func (d *discovery) lookUp() ([]string, error) {
+	ctx, cancel := d.withTimeout()
 	defer cancel()
-	addresses, err := c.config.Discover(ctx)
-	if err != nil {
-		return err
+	addresses, err := d.cluster.config.Discover(ctx)
+	if err == nil && len(addresses) == 0 {
+		err = errors.New("no address was returned by Config.Discover")
 	}
-	if len(addresses) == 0 {
-		return errors.New("no address was returned by Config.Discover")
-	}
+	return addresses, err
+}
+
+// identify asks some addresses for their names, and makes these nodes seeds. It returns an error if
+// none has answered.
+func (d *discovery) identify(addresses []string) error {
+	c := d.cluster
+	ctx, cancel := d.withTimeout()
+	defer cancel()
 	addresses = d.withoutMembers(addresses)
 	tried := addresses[:min(len(addresses), maxIdentified)]
 	names, errs := make([]string, len(tried)), make([]error, len(tried))
@@ -152,7 +169,7 @@ func (d *discovery) round() error {
 			found[name] = tried[i]
 		}
 	}
-	err = errors.Join(errs...)
+	err := errors.Join(errs...)
 	switch {
 	case len(found) > 0:
 		c.config.Addresses.setDiscovered(found)
@@ -180,14 +197,15 @@ func (d *discovery) withoutMembers(addresses []string) []string {
 	return addresses
 }
 
-// report keeps the result of a round for Ready. An error matters only while members are missing.
-func (d *discovery) report(err error) {
+// report keeps the result of a round for Ready and Status. It logs an error only while members are
+// missing.
+func (d *discovery) report(err error, lookupFails bool) {
 	c := d.cluster
 	if c.ctx.Err() != nil {
 		return
 	}
 	c.useCore(func(time.Duration) {
-		c.discoverErr, c.core.discoveryFails = err, err != nil
+		c.discoverErr, c.lookupFails, c.core.discoveryFails = err, lookupFails, err != nil
 		c.core.changed = c.core.changed || err != nil // for Ready
 	})
 	if err == nil || !d.missesCluster() {

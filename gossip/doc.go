@@ -71,7 +71,8 @@
 //   - A node is cut off: the others report it as failed; after a minute it reports
 //     all of them as failed, and its [Status].Isolated is true.
 //   - The cluster is split: each side reports the other as failed, and
-//     [Cluster.HasQuorum] is true on the larger side only.
+//     [Cluster.HasQuorum] is true on the larger side only. If the split moves before it has
+//     healed, both sides can have a quorum.
 //   - Most nodes were stopped at once without Leave: HasQuorum is false, because
 //     [Status].Size still counts them. Call [Cluster.ResetQuorum].
 //   - A failed member will not return: [Cluster.Forget] removes it from [Status].Failed.

@@ -21,10 +21,11 @@ import (
 // A subnet gives the nodes of a simulation addresses, and has a DNS name for some of them.
 type subnet struct {
 	*sim.World
-	mu      sync.Mutex
-	names   map[string]string   // by address
-	records map[string][]string // by the name of the node that asks
-	lookups int
+	mu        sync.Mutex
+	names     map[string]string   // by address
+	records   map[string][]string // by the name of the node that asks
+	lookups   int
+	lookupErr error
 }
 
 // An addressedNode reaches only nodes whose present address it knows, like transport/tcp.
@@ -63,7 +64,7 @@ func (s *subnet) start(name string) *gossip.Cluster {
 			s.mu.Lock()
 			defer s.mu.Unlock()
 			s.lookups++
-			return s.records[name], nil
+			return s.records[name], s.lookupErr
 		}
 	})
 }
@@ -111,6 +112,66 @@ func TestDiscoveryFormsOneCluster(t *testing.T) {
 			require.Contains(t, names(c), "x", "the survivor finds a new seed without the long pause")
 		})
 	})
+}
+
+func (s *subnet) failLookups(err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.lookupErr = err
+}
+
+func TestStatusShowsFailingDiscovery(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, s := w.T(), &subnet{World: w, names: map[string]string{}, records: map[string][]string{}}
+		s.publish("a b", "a:1 b:1 gone:1")
+		a := s.start("a")
+		time.Sleep(3 * time.Second)
+		require.False(t, a.Status().Joined)
+		require.ErrorContains(t, a.Status().DiscoverErr, "b:1 refuses connections")
+
+		s.start("b")
+		time.Sleep(time.Minute)
+		require.True(t, a.Status().Joined)
+		require.NoError(t, a.Status().DiscoverErr, "one old record does not matter")
+
+		noHost := errors.New("no such host")
+		s.failLookups(noHost)
+		time.Sleep(time.Minute + time.Second)
+		require.ErrorIs(t, a.Status().DiscoverErr, noHost)
+		text, err := json.Marshal(a.Status())
+		require.NoError(t, err)
+		require.Contains(t, string(text), `"DiscoverErr":"no such host"`)
+
+		s.failLookups(nil)
+		time.Sleep(6 * time.Second)
+		require.NoError(t, a.Status().DiscoverErr)
+	})
+}
+
+func TestPortZeroIsRefusedWhereNoNodeCouldAnswer(t *testing.T) {
+	for name, test := range map[string]struct {
+		config  gossip.Config
+		refused bool
+	}{
+		"it joins through a seed":  {gossip.Config{Addresses: gossip.NewAddresses(map[string]string{"b": "host:1"})}, true},
+		"it discovers its seeds":   {gossip.Config{Addresses: gossip.NewAddresses(nil), Discover: gossip.DNS("host:1")}, true},
+		"it is a seed":             {gossip.Config{Addresses: gossip.NewAddresses(map[string]string{"a": "host:1", "b": "host:2"})}, false},
+		"it starts the cluster":    {gossip.Config{Addresses: gossip.NewAddresses(nil)}, false},
+		"no transport resolves it": {gossip.Config{Seeds: []string{"b"}}, false},
+	} {
+		sim.Run(t, sim.Config{}, func(w *sim.World) {
+			t, config := w.T(), test.config
+			config.Transport, config.Cluster, config.Address = w.Join("a"), "test", "host:0"
+			cluster, err := gossip.Start(config)
+			if test.refused {
+				require.ErrorIs(t, err, gossip.ErrInvalid, name)
+				require.ErrorContains(t, err, "a port other than 0", name)
+				return
+			}
+			require.NoError(t, err, name)
+			require.NoError(t, cluster.Close())
+		})
+	}
 }
 
 func TestDNSReadsListsAsTheyAreTyped(t *testing.T) {

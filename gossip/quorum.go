@@ -1,22 +1,19 @@
 package gossip
 
-import (
-	"slices"
-	"time"
-)
+import "time"
 
 // The size of the cluster grows with every join and shrinks with every Leave. Failed members
-// keep counting, because they may be the other side of a partition. The size drops to the
-// largest recent number of members when a census shows that this node still reaches a
-// majority. So a failed member stops counting when a new one has replaced it, or after
-// settleTime, but never on the smaller side of a partition.
+// keep counting, because they may be the other side of a partition. When a census shows that this
+// node still reaches a majority, the size drops to the number of members now or settleTime ago,
+// whichever is larger. So a failed member stops counting after settleTime, or when a new one has
+// joined shortly before or after the failure, but never on the smaller side of a partition.
 //
 // Members send the size to each other, so that a node that joins the smaller side does not
 // mistake that side for the whole cluster.
 
 // sizeState is what a node needs to keep core.agreedSize right.
 type sizeState struct {
-	peaks     []memberCount // within settleTime; each one is later and lower than the one before
+	counts    []memberCount // the changes within settleTime, after the last one before it
 	census    []*peer       // the neighbours that were pinged at censusAt; nil if there is no census
 	censusAt  time.Duration
 	inherited bool // an older member has told its size
@@ -27,13 +24,16 @@ type memberCount struct {
 	at      time.Duration
 }
 
-// recordMembers returns the largest number of members within the window.
-func (s *sizeState) recordMembers(latest memberCount, window time.Duration) (peak int) {
-	s.peaks = slices.DeleteFunc(s.peaks, func(old memberCount) bool {
-		return old.members <= latest.members || latest.at-old.at >= window
-	})
-	s.peaks = append(s.peaks, latest)
-	return s.peaks[0].members
+// recordMembers returns the number of members at the beginning of the window, or at the start of the
+// node if that is later.
+func (s *sizeState) recordMembers(latest memberCount, window time.Duration) (earlier int) {
+	if len(s.counts) == 0 || s.counts[len(s.counts)-1].members != latest.members {
+		s.counts = append(s.counts, latest)
+	}
+	for len(s.counts) > 1 && latest.at-s.counts[1].at >= window {
+		s.counts = s.counts[1:]
+	}
+	return s.counts[0].members
 }
 
 func (c *core) liveMembers() int { return len(c.rings[0]) + 1 }
@@ -49,13 +49,14 @@ func (c *core) markReady(size uint64) {
 // agreeOnSize adapts the size of the cluster to its members.
 func (c *core) agreeOnSize() {
 	s, live := &c.size, c.liveMembers()
-	peak := s.recordMembers(memberCount{live, c.now}, c.settleTime())
+	earlier := s.recordMembers(memberCount{live, c.now}, c.settleTime())
+	needed := max(earlier, live)
 	c.agreedSize = max(c.agreedSize, live)
 	switch {
-	case c.agreedSize <= peak || !c.hasQuorum():
+	case c.agreedSize <= needed || !c.hasQuorum():
 		s.census = nil
 	case c.censusShowsMajority():
-		c.agreedSize, s.census = peak, nil
+		c.agreedSize, s.census = needed, nil
 	case s.census == nil || c.now-s.censusAt >= c.interval:
 		s.census, s.censusAt = c.neighbours(skipNone), c.now
 		for _, p := range s.census {

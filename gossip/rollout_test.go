@@ -204,6 +204,27 @@ func TestQuorumOfThreeSurvivesARolloutThatStopsFirst(t *testing.T) {
 	}
 }
 
+// Each new member joins before the crash of the old one is detected.
+func TestQuorumOfTwoSurvivesARolloutWithoutLeave(t *testing.T) {
+	sim.Seeds(t, 3, func(t *testing.T, seed uint64) {
+		sim.Run(t, sim.Config{Seed: seed}, func(w *sim.World) {
+			t := w.T()
+			startMembers(w, "a", "b")
+			time.Sleep(time.Minute)
+			replace := func(old, seed, name string) *gossip.Cluster {
+				w.Crash(old)
+				return join(t, w.Join(name), func(c *gossip.Config) { c.Seeds = []string{seed, name} })
+			}
+			c := replace("a", "b", "c")
+			time.Sleep(time.Duration(5+seed%3*10) * time.Second)
+			d := replace("b", "c", "d")
+			time.Sleep(time.Minute)
+			require.NoError(t, c.CheckReady(t.Context()))
+			require.NoError(t, d.CheckReady(t.Context()))
+		})
+	})
+}
+
 func TestJoinDuringDetectionGivesTheSmallerSideNoQuorum(t *testing.T) {
 	for delay := range 8 {
 		deploy(t, sim.Config{}, func(_ *testing.T, d *deployment) {
