@@ -72,14 +72,17 @@ type Config struct {
 	// Backup is what Node.Backup has written. A new group starts with this state if all its
 	// nodes have the same Voters and the same Backup. Stop the old group before. The indexes
 	// of the new group are a trillion higher than those in the backup. Backup is ignored
-	// if the Storage is not empty.
+	// if the Storage is not empty. A node that alone starts from a backup cannot join a running
+	// group, so leave Backup out when you replace a disk.
 	Backup io.Reader
 
 	// CheckCommand is called by the leader before it adds a command to the log. If it
 	// returns an error, the caller gets ErrRefused. Refuse every command for which Apply
 	// would return an error, such as one from a newer client, because a committed command
-	// of that kind stops all nodes. CheckCommand is called concurrently, also with Apply,
-	// and must not change or keep the command. The default accepts all commands.
+	// of that kind stops all nodes. Followers may run an older version than the leader, so
+	// also refuse a new command until Node.GroupVersion has returned its version.
+	// CheckCommand is called concurrently, also with Apply, and must not change or keep the
+	// command. The default accepts all commands.
 	CheckCommand func(command []byte) error
 	// Version is a number that you increase when the state machine learns a new command or
 	// format. Node.GroupVersion tells you when all members have it. The default is 0.
@@ -119,8 +122,8 @@ type Config struct {
 	// still accepts snapshots from other nodes.
 	DisableSnapshots bool
 	// KeepEntries is the number of entries before a snapshot that a node keeps. Followers
-	// that are behind by no more than that need no snapshot. The default is
-	// DefaultKeepEntries.
+	// that are behind by no more than that need no snapshot, unless their log is empty. The
+	// default is DefaultKeepEntries.
 	KeepEntries int
 	// DisableKeepEntries sets KeepEntries to 0.
 	DisableKeepEntries bool

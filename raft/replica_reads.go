@@ -27,12 +27,21 @@ func (n *replica) readIndexAsLeader(ctx context.Context) (index, term uint64, er
 	return index, term, err
 }
 
+// errOtherHistory means that the state of this node does not come from the log of the leader, so
+// their indexes cannot be compared. A read index is never before the entry with the id of the group.
+var errOtherHistory = errors.New("the node has applied no entry of the group of its leader")
+
 // waitApplied waits until the entry at an index is applied. It returns ErrLeaderChanged if
 // the term ends before that entry is committed. The log of the next leader may be shorter,
 // and may not reach the index for a long time.
 func (n *replica) waitApplied(ctx context.Context, index, term uint64) error {
 	n.mu.Lock()
-	if err := n.unavailable(); err != nil || n.applier.index >= index {
+	err := n.unavailable()
+	applied := n.applier.index >= index
+	if err == nil && applied && !n.published.founded {
+		err = errOtherHistory
+	}
+	if err != nil || applied {
 		n.mu.Unlock()
 		return err
 	}

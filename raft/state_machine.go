@@ -11,6 +11,10 @@ import "io"
 // snapshot, and then Apply with the commands since then. Before the first snapshot, it calls
 // Apply with all commands and does not call Restore. So a machine must be empty at Start,
 // unless it is a DurableStateMachine.
+//
+// Data that a machine has before the first Start is in no log entry. To replicate it, start
+// the node as the only voter, and call Node.Ready and Node.Snapshot before you add another node.
+// Without that snapshot, the other nodes lack the data, and nothing reports it.
 type StateMachine interface {
 	// Apply applies the commands in order, and may set the Result of each. If it returns
 	// an error, the node stops, because its state may differ from that of the other
