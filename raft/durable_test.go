@@ -38,7 +38,7 @@ func (t *watchedTable) Restore(r io.Reader) error {
 func TestDurableStateAfterARestart(t *testing.T) {
 	for name, want := range map[string]struct{ applies, restores int }{
 		"whole": {0, 0}, "last transaction lost": {1, 0}, "empty": {1, 1}, "restore interrupted": {1, 1},
-		"results lost": {0, 0}, "recovered": {0, 0},
+		"results lost": {0, 0}, "recovered": {0, 0}, "behind the snapshot": {1, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, noFaults, func(w *sim.World) {
@@ -61,6 +61,8 @@ func TestDurableStateAfterARestart(t *testing.T) {
 				switch name {
 				case "last transaction lost":
 					table.ticketTable = before
+				case "behind the snapshot":
+					table.ticketTable = ticketTable{index: session, results: map[uint64][]byte{}}
 				case "empty":
 					*table = *newWatchedTable()
 				case "restore interrupted":

@@ -119,7 +119,7 @@ func TestHealthFindsMembersThatAnswerButDoNotWork(t *testing.T) {
 		time.Sleep(3 * time.Second)
 		d.Link("c", "a").Set(sim.Faults{Drop: 1})
 		time.Sleep(1200 * time.Millisecond)
-		require.Contains(t, d.health("b").Members[2].Problem, "do not reach the leader")
+		require.Contains(t, d.health("b").Members[2].Problem, `the leader gets no replies from the node; the node must be able to reach "a"`)
 		d.Link("c", "a").Set(sim.Faults{})
 
 		defer d.states["c"].block()()

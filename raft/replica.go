@@ -56,6 +56,8 @@ type replica struct {
 	nextTick    time.Duration // time of the next call of tick
 	tickDelayed bool          // see tick
 
+	ledUntil time.Duration // the end of the last term in which this node was the leader; 0 if none
+
 	published publishedState
 	changed   wait.Change // of published, and the end of the node
 
@@ -161,6 +163,9 @@ func (n *replica) publish() {
 		n.uncommitted = sizeOfEntries(n.core, n.savedCommitIndex, c.LastIndex())
 		n.stats.Elected++
 	}
+	if now.role != core.Leader && old.role == core.Leader {
+		n.ledUntil = n.host.now()
+	}
 	if now.role != core.Leader && !now.changing && !c.Membership().Contains(n.name) {
 		n.waiters.FailUncommitted(c.CommitIndex(), peer.Uncertain(ErrRemoved))
 	}
@@ -250,6 +255,7 @@ func (n *replica) tick(out *outbox) {
 		n.retention.tick(now)
 		n.server.CloseIdle(now, openSnapshotTimeout*n.config.Election, n.retention.isHeld)
 		n.checkProgress(now)
+		n.repeatFailedWork(now)
 		n.saver.unpark(false)
 	}
 	n.flushAndUnlock(now, out)

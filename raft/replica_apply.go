@@ -21,7 +21,8 @@ type applier struct {
 	index           uint64        // of the last applied entry
 	toRestore       *SnapshotInfo // a snapshot from the leader that replaces the state; nil if none
 	checkpointDue   uint64        // the index for the next DurableStateMachine.Checkpoint; 0 if none
-	writingSnapshot bool
+	snapshot        backgroundWork
+	snapshotDue     bool         // to repeat a snapshot that has failed
 	snapshotCallers []chan error // callers of Node.Snapshot that wait for the next snapshot
 
 	// Used only by the goroutine.
@@ -29,10 +30,10 @@ type applier struct {
 	notified int               // waiters[:notified] have their results
 }
 
-// mustTakeSnapshot reports whether there are callers of Node.Snapshot. While another
-// snapshot is being written, they wait, because it may lack the latest commands.
+// mustTakeSnapshot reports whether a snapshot is due, or has callers of Node.Snapshot. While
+// another snapshot is being written, they wait, because it may lack the latest commands.
 func (a *applier) mustTakeSnapshot() bool {
-	return len(a.snapshotCallers) > 0 && !a.writingSnapshot
+	return (a.snapshotDue || len(a.snapshotCallers) > 0) && !a.snapshot.running
 }
 
 // failSnapshotCallers returns an error to the callers of Node.Snapshot. The caller holds

@@ -14,6 +14,8 @@ type saver struct {
 	running bool
 	parked  bool      // the goroutine waits for wake
 	wake    chan bool // true: there is work; false: end
+
+	compaction backgroundWork
 }
 
 // unpark lets a waiting goroutine work or end, and reports whether there was one.
@@ -58,9 +60,7 @@ func (n *replica) runSaver() {
 			n.finishSave(n.config.Storage.Save(batch))
 		}
 		if compactTo > 0 {
-			if err := n.config.Storage.Compact(compactTo); err != nil {
-				n.log.add(slog.LevelWarn, "the storage could not compact the log", slog.Uint64("index", compactTo), slog.Any("error", err))
-			}
+			n.finishCompaction(compactTo, n.config.Storage.Compact(compactTo))
 		}
 	}
 }
@@ -79,6 +79,9 @@ func (n *replica) nextToSave(wake chan bool) (batch Batch, hasBatch bool, compac
 		return Batch{}, false, 0
 	}
 	compactTo, n.retention.compactTo = n.retention.compactTo, 0
+	if compactTo > 0 {
+		s.compaction.begin(n.host.now())
+	}
 	batch, hasBatch = n.core.NextBatch()
 	//lint:ignore SA1019 a Storage may still read it
 	batch.Restart = batch.ResetTo
@@ -97,4 +100,15 @@ func (n *replica) finishSave(err error) {
 		n.core.Saved(now)
 		n.stats.Saves++
 	}
+}
+
+// finishCompaction records the result of Storage.Compact. The node continues after an error.
+func (n *replica) finishCompaction(index uint64, err error) {
+	now := n.lock()
+	defer n.mu.Unlock()
+	if err != nil {
+		n.log.add(slog.LevelWarn, "the storage could not compact the log", slog.Uint64("index", index), slog.Any("error", err))
+		err = fmt.Errorf("compacting the log: %w", err)
+	}
+	n.saver.compaction.finish(now, n.config.Election, err)
 }

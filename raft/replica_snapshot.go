@@ -1,11 +1,13 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
+	"time"
 
 	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/raft/internal/snapshot"
@@ -16,12 +18,13 @@ import (
 // it between two batches.
 func (n *replica) takeSnapshot() {
 	a := &n.applier
-	n.mu.Lock()
-	busy := a.writingSnapshot || n.closed
+	now := n.lock()
+	busy := a.snapshot.running || n.closed
 	info := n.core.SnapshotInfo(a.index)
 	var callers []chan error
 	if !busy {
-		a.writingSnapshot = true
+		a.snapshot.begin(now)
+		a.snapshotDue = false
 		callers, a.snapshotCallers = a.snapshotCallers, nil
 		n.workers.Add(1)
 	}
@@ -55,7 +58,11 @@ func (n *replica) takeSnapshot() {
 func (n *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan error) {
 	now := n.lock()
 	defer n.flushAndUnlock(now, nil)
-	n.applier.writingSnapshot = false
+	work, failure := &n.applier.snapshot, err
+	if n.closed || n.config.DisableSnapshots && work.failure == nil {
+		failure = nil // only the callers have wanted this snapshot, and they get the error
+	}
+	work.finish(now, n.config.Election, failure)
 	for _, c := range callers {
 		c <- err
 	}
@@ -72,6 +79,37 @@ func (n *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan er
 			n.applier.checkpointDue = info.Index
 		}
 	}
+}
+
+// replaceUnreadableSnapshot makes the node take a new snapshot, because it cannot read the one
+// that it has opened for a follower. Otherwise that follower could never catch up.
+func (n *replica) replaceUnreadableSnapshot(opened time.Duration, cause error) {
+	now := n.lock()
+	defer n.flushAndUnlock(now, nil)
+	if n.checkRunning() != nil || n.applier.index == 0 {
+		return
+	}
+	isNew := n.applier.snapshot.invalidate(opened, cause)
+	if isNew {
+		n.log.add(slog.LevelWarn, "the snapshot cannot be read, so the node takes a new one", slog.Any("error", cause))
+	}
+	n.repeatFailedWork(now)
+}
+
+// repeatFailedWork asks for a snapshot or a compaction if the last one has failed, and the pause
+// after it has ended. The caller holds mu.
+func (n *replica) repeatFailedWork(now time.Duration) {
+	if n.applier.snapshot.isDue(now) {
+		n.applier.snapshotDue = true
+	}
+	if n.saver.compaction.isDue(now) && n.failure == nil {
+		n.retention.compactAgain()
+	}
+}
+
+// snapshotFailure returns Status.SnapshotFailure. The caller holds mu.
+func (n *replica) snapshotFailure() error {
+	return cmp.Or(n.applier.snapshot.failure, n.saver.compaction.failure)
 }
 
 // snapshotNow asks the applier for a snapshot, and waits until it is saved.

@@ -57,8 +57,9 @@ func newReplica(host *Host, config Config) (*replica, error) {
 	n.watchdog = watchdog{limit: stallTimeout * config.Election, log: &n.log}
 	n.machine.config = &n.config
 	n.server = snapshot.Server{
-		OpenNewest: func() (snapshot.Reader, error) { return config.Storage.OpenSnapshot() },
-		Workers:    &n.workers,
+		OpenNewest:   func() (snapshot.Reader, error) { return config.Storage.OpenSnapshot() },
+		OnUnreadable: n.replaceUnreadableSnapshot,
+		Workers:      &n.workers,
 	}
 	n.saver.run, n.applier.run = n.runSaver, n.runApplier
 	n.machine.sessions = sessions.NewTable(MaxSessions)

@@ -9,13 +9,14 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/internal/release"
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/peer"
 )
 
 // status returns the result of Node.Status.
 func (n *replica) status() Status {
-	n.mu.Lock()
+	now := n.lock()
 	defer n.mu.Unlock()
 	c := n.core
 	s := Status{
@@ -23,7 +24,8 @@ func (n *replica) status() Status {
 		Missing: slices.Clone(c.MissingVoters()), NoLeaderReason: n.noLeaderReason(), BehindReason: n.behindReason(),
 		First: c.FirstIndex(), Last: c.LastIndex(), Commit: c.CommitIndex(), Applied: n.applier.index,
 		Uncommitted: n.uncommitted, Unapplied: n.unapplied,
-		Membership: c.Membership().Clone(), Failure: n.failure,
+		Membership: c.Membership().Clone(), LastContact: n.leaderSilence(now),
+		Failure: n.failure, SnapshotFailure: n.snapshotFailure(),
 	}
 	if c.Role() != core.Leader {
 		s.Uncommitted = 0
@@ -35,16 +37,41 @@ func (n *replica) status() Status {
 		}
 		peer := PeerStatus{Node: p.ID}
 		if c.Role() == core.Leader {
-			peer = PeerStatus{Node: p.ID, Match: p.Match, Next: p.Next, State: PeerState(p.State.String()), Active: n.host.now()-p.LastReply <= n.config.Election}
+			peer.Match, peer.Next, peer.State = p.Match, p.Next, PeerState(p.State.String())
+			peer.LastContact = now - p.LastReply
+			peer.Active = peer.LastContact <= n.config.Election
 		}
 		s.Peers = append(s.Peers, peer)
 	}
 	return s
 }
 
+// leaderSilence returns Status.LastContact. The caller holds mu.
+func (n *replica) leaderSilence(now time.Duration) time.Duration {
+	switch {
+	case n.core.Role() == core.Leader:
+		return 0
+	case n.ledUntil > 0:
+		return now - max(n.ledUntil, n.core.LastContact())
+	}
+	return now - n.core.LastContact()
+}
+
 // report returns what this node tells other nodes about itself.
 func (n *replica) report() peer.Report {
-	n.mu.Lock()
+	r := n.reportProgress()
+	r.Release = release.Version()
+	free, total, err := diskSpace(n.config.Storage)
+	if err == nil {
+		r.FreeSpace, r.TotalSpace = free, total
+	}
+	r.Clock = machineClock(n.config.Transport)
+	return r
+}
+
+// reportProgress returns the fields of a report that mu guards.
+func (n *replica) reportProgress() peer.Report {
+	now := n.lock()
 	defer n.mu.Unlock()
 	r := peer.Report{Level: protocolLevel, Version: n.config.Version, Applied: n.applier.index}
 	r.Reason = cmp.Or(n.noLeaderReason(), n.behindReason())
@@ -64,13 +91,18 @@ func (n *replica) report() peer.Report {
 	if !c.Registered() {
 		r.Flags |= peer.ReportNewDisk
 	}
-	if c.Role() != core.Leader {
-		r.Silence = n.host.now() - c.LastContact()
-	}
+	r.Silence = n.leaderSilence(now)
 	for _, p := range c.Peers() {
-		if c.Role() == core.Leader && n.host.now()-p.LastReply > n.config.Election {
+		if c.Role() != core.Leader {
+			break
+		}
+		r.Peers = append(r.Peers, peer.Contact{Node: p.ID, Silence: now - p.LastReply})
+		if now-p.LastReply > n.config.Election {
 			r.Unheard = append(r.Unheard, p.ID)
 		}
+	}
+	if failure := n.snapshotFailure(); failure != nil {
+		r.SnapshotFailure = failure.Error()
 	}
 	r.Group, r.Saved = n.groupID(), min(c.SavedIndex(), c.CommitIndex())
 	r.SaveAge, r.ApplyAge = n.watchdog.storage.age, n.watchdog.machine.age

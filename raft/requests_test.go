@@ -200,7 +200,8 @@ func TestStatusOfLeaderAndFollower(t *testing.T) {
 		require.Zero(t, leader.Unapplied)
 		require.Len(t, leader.Peers, 2)
 		for _, p := range leader.Peers {
-			require.Equal(t, raft.PeerStatus{Node: p.Node, Match: leader.Last, Next: leader.Last + 1, State: raft.Replicating, Active: true}, p)
+			require.Less(t, p.LastContact, raft.DefaultElection)
+			require.Equal(t, raft.PeerStatus{Node: p.Node, Match: leader.Last, Next: leader.Last + 1, State: raft.Replicating, Active: true, LastContact: p.LastContact}, p)
 		}
 		follower := s.nodes[s.others(s.nodes[leader.Node])[0]].Status()
 		require.Equal(t, raft.Follower, follower.Role)

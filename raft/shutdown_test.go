@@ -127,3 +127,31 @@ func TestPlannedPromotionUnderLoadFailsNoCommand(t *testing.T) {
 		g.requireNoFailureSince(0)
 	})
 }
+
+// The leader has a random order of successors, so each follower is tried as the unsuitable one.
+func TestLeaderHandsOverToAVoterThatKeepsUp(t *testing.T) {
+	for _, stalled := range abc[1:] {
+		deploy(t, func(t *testing.T, d *deployment) {
+			defer d.states[stalled].block()()
+			time.Sleep(6 * raft.DefaultElection)
+			require.NoError(t, d.nodes["a"].TransferLeadership(d.ctx, ""))
+			time.Sleep(raft.DefaultHeartbeat)
+			require.NotContains(t, []string{"", "a", stalled}, d.nodes["a"].Status().Leader)
+		})
+	}
+}
+
+func TestLeaderDoesNotHandOverToAVoterThatStops(t *testing.T) {
+	deploy(t, func(t *testing.T, d *deployment) {
+		for _, name := range abc[1:] { // a waiting call keeps Shutdown from ending
+			defer d.states[name].block()()
+			time.Sleep(raft.DefaultHeartbeat)
+			go func() { _ = d.nodes[name].Barrier(d.ctx) }()
+			d.Wait()
+			go func() { _ = d.nodes[name].Shutdown(d.ctx) }()
+		}
+		d.Wait()
+		require.ErrorContains(t, d.nodes["a"].TransferLeadership(d.ctx, ""), "no other voter is connected and can take over")
+		require.Equal(t, raft.Leader, d.nodes["a"].Status().Role)
+	})
+}

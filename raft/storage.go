@@ -1,6 +1,9 @@
 package raft
 
-import "io"
+import (
+	"errors"
+	"io"
+)
 
 // A Storage saves the log, the hard state and the snapshots of one node. Package raft/wal
 // saves them on disk. [MemoryStorage] keeps them in memory, for tests. Use package
@@ -13,7 +16,13 @@ import "io"
 // If Save returns an error, the node stops for good, because after a failed write it
 // cannot know what is on the disk. If a snapshot method returns an error while the node
 // copies a snapshot from the leader, the node stops as well. If it returns an error for a
-// snapshot of the node's own state, the node logs it and continues.
+// snapshot of the node's own state, the node continues, sets Status.SnapshotFailure, and
+// takes a new snapshot later.
+//
+// A Storage may also have this method, which Node.DiskSpace calls. It may be called at any
+// time, and must not wait for other calls:
+//
+//	DiskSpace() (free, total uint64, err error)
 type Storage interface {
 	// Load returns everything that was saved. It returns the zero State if nothing was
 	// saved.
@@ -31,8 +40,8 @@ type Storage interface {
 	Save(b Batch) error
 
 	// Compact allows the storage to remove all entries up to an index. A snapshot
-	// contains them. The storage may keep them. If it returns an error, the node logs it
-	// and continues.
+	// contains them. The storage may keep them. If it returns an error, the node
+	// continues, sets Status.SnapshotFailure, and calls it again later.
 	Compact(index uint64) error
 
 	// CreateSnapshot starts to write a snapshot. The log stays as it is. To save info, use
@@ -72,4 +81,18 @@ type SnapshotReader interface {
 	Info() SnapshotInfo
 	// Size returns the number of bytes in the snapshot.
 	Size() int64
+}
+
+// DiskSpace returns the free and the total bytes of the disk under the Storage. The error is
+// errors.ErrUnsupported if the Storage cannot tell.
+func (n *Node) DiskSpace() (free, total uint64, err error) { return diskSpace(n.config.Storage) }
+
+func diskSpace(s Storage) (free, total uint64, err error) {
+	disk, ok := s.(interface {
+		DiskSpace() (free, total uint64, err error)
+	})
+	if !ok {
+		return 0, 0, errors.ErrUnsupported
+	}
+	return disk.DiskSpace()
 }

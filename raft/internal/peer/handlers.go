@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/parley-go/parley/raft/core"
 )
@@ -19,6 +20,7 @@ type Handlers struct {
 	Leader      func(ctx context.Context, lowestTerm uint64) (Leader, error)
 	Query       func(ctx context.Context, query []byte) (answer []byte, err error)
 	Report      func() Report
+	CheckLinks  func(ctx context.Context, timeout time.Duration) Report
 }
 
 // Handle calls the function for a request, and returns the arguments for AppendResponse.
@@ -55,7 +57,11 @@ func (h *Handlers) Handle(ctx context.Context, from string, q *Request) (result 
 	case OpQuery:
 		return h.Query(ctx, q.Data)
 	case OpReport:
-		return h.Report().Append(nil), nil
+		timeout, size := binary.Uvarint(q.Data)
+		if size <= 0 {
+			return h.Report().Append(nil), nil
+		}
+		return h.CheckLinks(ctx, time.Duration(timeout)).Append(nil), nil
 	}
 	return nil, ErrMalformed // Request.Decode accepts no other request
 }

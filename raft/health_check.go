@@ -1,0 +1,160 @@
+package raft
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	wallclock "github.com/parley-go/parley/internal/machine"
+	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/raft/internal/peer"
+	"github.com/parley-go/parley/transport"
+)
+
+// A healthCheck compares members with what was committed when the check began. So a member that
+// keeps up under load is healthy, although it never has the very last entry.
+type healthCheck struct {
+	local  *replica
+	limit  time.Duration // for the leader, and then for each member
+	end    time.Time     // of the whole check
+	group  uint64        // the id; 0 if it is unknown
+	leader string
+	index  uint64
+}
+
+// startHealthCheck gives the group an election timeout to confirm its leader.
+func startHealthCheck(ctx context.Context, n *Node) (healthCheck, error) {
+	limit := n.config.Election
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)*2/5)
+	}
+	end := time.Now().Add(2 * limit)
+	limited, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	index, _, err := n.readIndex(limited, 0)
+	for err != nil && n.waitToRetry(limited, err) == nil {
+		index, _, err = n.readIndex(limited, 0)
+	}
+	v := n.local.view()
+	check := healthCheck{local: n.local, limit: limit, end: end, group: n.local.reportProgress().Group, index: v.commit}
+	if err == nil {
+		check.leader, check.index = v.leader, index
+	}
+	return check, v.unavailable
+}
+
+// member asks a node for its report, and gives it an election timeout to catch up.
+func (c healthCheck) member(ctx context.Context, name string) MemberHealth {
+	ctx, cancel := context.WithTimeout(ctx, c.limit)
+	defer cancel()
+	fromLeader := make(chan peer.Report, 1)
+	go func() { fromLeader <- c.leaderReport(ctx, name) }()
+	r, clockOffset, err := c.waitForMember(ctx, name)
+	leader := <-fromLeader
+	if err != nil {
+		m := MemberHealth{Node: name, Problem: err.Error(), Silent: errors.Is(err, errNoAnswer)}
+		if i := slices.IndexFunc(leader.Peers, func(p peer.Contact) bool { return p.Node == name }); i >= 0 {
+			m.LastContact = leader.Peers[i].Silence
+		}
+		return m
+	}
+	problem, _ := c.problem(r, slices.Contains(leader.Unheard, name))
+	return MemberHealth{
+		Node: name, Problem: problem, LastContact: r.Silence, Lag: c.index - min(c.index, r.Applied),
+		SaveAge: r.SaveAge, ApplyAge: r.ApplyAge, Version: r.Version, Release: r.Release, ClockOffset: clockOffset,
+		FreeSpace: r.FreeSpace, TotalSpace: r.TotalSpace, SnapshotFailure: r.SnapshotFailure,
+	}
+}
+
+// leaderReport asks the leader about another node, which cannot know whether its replies arrive.
+func (c healthCheck) leaderReport(ctx context.Context, about string) peer.Report {
+	if c.leader == "" || c.leader == about {
+		return peer.Report{}
+	}
+	r, _ := c.report(ctx, c.leader) // a failure is the problem of the leader
+	return r
+}
+
+// waitForMember asks a node until it has no problem or a lasting one, and returns its last report.
+// It returns an error if the first request fails.
+func (c healthCheck) waitForMember(ctx context.Context, name string) (r peer.Report, clockOffset time.Duration, err error) {
+	r, clockOffset, err = c.timedReport(ctx, name)
+	if err != nil {
+		return r, 0, err
+	}
+	for {
+		problem, lasting := c.problem(r, false)
+		if problem == "" || lasting || c.leader == "" || !wait.Slept(ctx, c.local.config.Heartbeat/2) {
+			return r, clockOffset, nil
+		}
+		next, nextOffset, failed := c.timedReport(ctx, name)
+		if failed != nil {
+			return r, clockOffset, nil // r has a problem
+		}
+		r, clockOffset = next, nextOffset
+	}
+}
+
+// timedReport returns the report of a node, and MemberHealth.ClockOffset.
+func (c healthCheck) timedReport(ctx context.Context, name string) (r peer.Report, clockOffset time.Duration, err error) {
+	sent := machineClock(c.local.config.Transport)
+	r, err = c.report(ctx, name)
+	received := machineClock(c.local.config.Transport)
+	if r.Release == "" {
+		return r, 0, err
+	}
+	nearest := min(max(r.Clock, sent), received) // the node has read its clock between the two
+	return r, time.Duration(r.Clock - nearest), err
+}
+
+// machineClock returns the wall clock of the machine of t, in nanoseconds since 1970.
+func machineClock(t transport.Transport) int64 { return wallclock.Clock(t)().UnixNano() }
+
+var (
+	errNoAnswer     = errors.New("the node does not answer")
+	errOlderRelease = errors.New("the node runs an older release, which does not report its health")
+	errOtherGroup   = errors.New("the node belongs to another group; start it with an empty storage")
+)
+
+// report returns the report of a node that can be a member of the group.
+func (c healthCheck) report(ctx context.Context, name string) (peer.Report, error) {
+	n := c.local
+	if name == n.name {
+		return n.report(), nil
+	}
+	r, err := n.requests.Report(ctx, n.target(name))
+	switch {
+	case err != nil && ctx.Err() != nil:
+		return r, errNoAnswer
+	case err != nil: // only the text, because ErrDropped and ErrNotLeader are about the request
+		return r, fmt.Errorf("%w: %s", errNoAnswer, strings.TrimPrefix(err.Error(), peer.ErrLeaderChanged.Error()+": "))
+	case r.Level == 0:
+		return r, errOlderRelease
+	case r.Group != 0 && c.group != 0 && r.Group != c.group:
+		return r, errOtherGroup
+	}
+	return r, nil
+}
+
+// problem returns MemberHealth.Problem, the cause before its consequences. It is not lasting if the
+// next messages may end it. unheard says that the leader gets no replies from the node.
+func (c healthCheck) problem(r peer.Report, unheard bool) (text string, lasting bool) {
+	switch {
+	case r.Flags&peer.ReportStopping != 0:
+		return "the node is stopping", true
+	case r.Reason != "":
+		return r.Reason, r.Flags&peer.ReportStalled != 0
+	case r.Flags&peer.ReportNoLeader != 0:
+		return "the node knows no leader", false
+	case unheard:
+		return fmt.Sprintf("the leader gets no replies from the node; the node must be able to reach %q", c.leader), false
+	case r.Saved < c.index:
+		return fmt.Sprintf("the node has saved %d of %d committed entries", r.Saved, c.index), false
+	case r.Flags&peer.ReportNewDisk != 0:
+		return "the disk of the node does not count yet", false
+	}
+	return "", false
+}

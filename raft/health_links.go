@@ -1,0 +1,115 @@
+package raft
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/raft/internal/peer"
+)
+
+// Followers send nothing to each other while they have a leader. So a broken link between two of
+// them shows only when the leader stops, unless a health check tries the links.
+
+// A linkCheck is what a voter says about its links to the other voters.
+type linkCheck struct {
+	unreachable []string
+	err         error // the voter has not answered
+}
+
+// links asks a voter to call the other voters. They get half of the time that is left.
+func (c healthCheck) links(ctx context.Context, name string) linkCheck {
+	n, left := c.local, time.Until(c.end)
+	if name == n.name {
+		return linkCheck{unreachable: unreachableVoters(ctx, n, left/2)}
+	}
+	target := n.target(name)
+	target.Timeout = left
+	r, err := n.requests.CheckLinks(ctx, target, left/2)
+	return linkCheck{unreachable: r.Unreachable, err: err}
+}
+
+// checkLinks answers the request of healthCheck.links.
+func (n *Node) checkLinks(ctx context.Context, timeout time.Duration) peer.Report {
+	unreachable := unreachableVoters(ctx, n.local, min(timeout, n.config.Election))
+	r := n.local.report()
+	r.Unreachable = unreachable
+	return r
+}
+
+// unreachableVoters returns the other voters that do not answer within a timeout.
+func unreachableVoters(ctx context.Context, n *replica, timeout time.Duration) []string {
+	m := n.view().membership
+	voters := slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.Voters, m.Outgoing))))
+	voters = without(voters, n.name)
+	var requests sync.WaitGroup
+	for i, name := range voters {
+		requests.Go(func() {
+			target := n.target(name)
+			target.Timeout = timeout
+			_, err := n.requests.Report(ctx, target)
+			if err == nil {
+				voters[i] = ""
+			}
+		})
+	}
+	requests.Wait()
+	return without(voters, "")
+}
+
+// addLinks sets Unreachable from the checks, which are in the order of Members. A voter whose links
+// are unknown is not healthy.
+func (h *Health) addLinks(checks []linkCheck) {
+	var answered []string
+	for i, check := range checks {
+		m := &h.Members[i]
+		if check.err != nil && m.Problem == "" {
+			m.Problem = fmt.Sprintf("the node has not checked its links to the other voters: %v", check.err)
+		}
+		if check.err == nil && m.Voter && !m.Silent {
+			answered = append(answered, m.Node)
+		}
+	}
+	for i, check := range checks {
+		others := slices.DeleteFunc(check.unreachable, func(name string) bool { return !slices.Contains(answered, name) })
+		if len(others) == 0 {
+			continue
+		}
+		if h.Unreachable == nil {
+			h.Unreachable = map[string][]string{}
+		}
+		h.Unreachable[h.Members[i].Node] = others
+	}
+}
+
+// countConnected returns the size of a subset of the voters in which all reach each other. One
+// voter that reaches a majority is not enough, because its log may be too short to win an election.
+// The search drops the voter with the most broken links until none is left, so it may miss a larger
+// subset.
+func (h Health) countConnected(voters []string) int {
+	voters = slices.Clone(voters)
+	for {
+		worst, most := "", 0
+		for _, name := range voters {
+			if broken := h.countBrokenLinks(name, voters); broken > most {
+				worst, most = name, broken
+			}
+		}
+		if most == 0 {
+			return len(voters)
+		}
+		voters = without(voters, worst)
+	}
+}
+
+// countBrokenLinks counts the voters that a node cannot reach, or that cannot reach it.
+func (h Health) countBrokenLinks(node string, voters []string) (count int) {
+	for _, other := range voters {
+		if slices.Contains(h.Unreachable[node], other) || slices.Contains(h.Unreachable[other], node) {
+			count++
+		}
+	}
+	return count
+}
