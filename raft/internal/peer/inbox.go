@@ -33,7 +33,7 @@ func (in *Inbox) Next() bool {
 		return false
 	}
 	in.Group = in.reader.Bytes(MaxGroup)
-	DecodeMessage(&in.reader, &in.Message, &in.slab)
+	decodeMessage(&in.reader, &in.Message, &in.slab)
 	in.Message.From, in.Message.To = in.from, in.to
 	return in.reader.Err == nil
 }

@@ -131,9 +131,9 @@ func uvarintLen(v uint64) int {
 	return n
 }
 
-// DecodeMessage decodes the part of a message after the group. It uses the memory of m.Entries
+// decodeMessage decodes the part of a message after the group. It uses the memory of m.Entries
 // again, and copies the data of the entries into s.
-func DecodeMessage(r *codec.Reader, m *core.Message, s *Slab) {
+func decodeMessage(r *codec.Reader, m *core.Message, s *Slab) {
 	kind, flags := r.Byte(), r.Byte()
 	*m = core.Message{Kind: core.MessageKind(kind & (1<<kindBits - 1)), Entries: m.Entries[:0]}
 	m.Reject, m.Force = flags&flagReject != 0, flags&flagForce != 0

@@ -1,0 +1,71 @@
+package raft
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft/core"
+)
+
+// A follower can apply entries, and take a snapshot, before the entries are saved. It
+// must not tell the storage to remove them.
+func TestCompactKeepsUnsavedEntries(t *testing.T) {
+	c, err := core.New(core.Config{ID: "a", Disk: 1, Voters: []string{"a", "b", "c"}, Heartbeat: 1, Election: 10, MaxAppendBytes: 1, MaxInflightMessages: 1, MaxInflightBytes: 1}, State{
+		Hard:    HardState{Term: 1, Commit: 1},
+		Entries: []Entry{{Index: 1, Term: 1, Kind: EntryNoop}, {Index: 2, Term: 1}},
+	}, 0)
+	require.NoError(t, err)
+	c.Step(0, &core.Message{Kind: core.MsgAppend, From: "b", To: "a", Term: 1, Index: 2, LogTerm: 1, Commit: 4, Entries: []Entry{
+		{Index: 3, Term: 1}, {Index: 4, Term: 1},
+	}})
+	require.EqualValues(t, 4, c.CommitIndex(), "committed before it is saved")
+	r := &retention{core: c, config: &Config{}}
+	c.SnapshotSaved(SnapshotInfo{Index: 4, Term: 1})
+	r.snapshotTaken(0, 4, 0)
+	require.EqualValues(t, 2, r.compactTo, "entries 3 and 4 are not saved")
+}
+
+// newRetention returns the retention of a node with 10 saved entries of a size, and a snapshot of
+// them. It keeps 2 entries before a snapshot, and its election timeout is 10.
+func newRetention(t *testing.T, size int) *retention {
+	state, data := State{Hard: HardState{Term: 1, Commit: 10}}, make([]byte, size)
+	for i := range uint64(10) {
+		state.Entries = append(state.Entries, Entry{Index: i + 1, Term: 1, Data: data})
+	}
+	c, err := core.New(core.Config{ID: "a", Disk: 1, Voters: []string{"a", "b", "c"}, Heartbeat: 1, Election: 10}, state, 0)
+	require.NoError(t, err)
+	c.SnapshotSaved(SnapshotInfo{Index: 10, Term: 1})
+	return &retention{core: c, config: &Config{KeepEntries: 2, Election: 10}, log: &logQueue{}}
+}
+
+func TestRetentionKeepsEntriesUntilAFollowerIsSilent(t *testing.T) {
+	const timeout = openSnapshotTimeout * 10
+	r := newRetention(t, 0)
+	r.hold(0, "b", 1)
+	r.hold(0, "b", 3) // replaces the first hold
+	r.hold(5, "c", 5)
+	r.snapshotTaken(5, 10, 0)
+	for _, step := range []struct {
+		now       time.Duration
+		compactTo uint64
+	}{{timeout, 3}, {timeout + 1, 5}, {timeout + 6, 8}} {
+		r.tick(step.now)
+		require.Equal(t, step.compactTo, r.compactTo, "at %d", step.now)
+		require.Equal(t, step.compactTo+1, r.core.FirstIndex())
+		require.Equal(t, step.compactTo <= 5, r.isHeld(5))
+	}
+	r.hold(timeout+6, "b", 7)
+	require.False(t, r.isHeld(7), "entry 8 is gone already")
+}
+
+func TestRetentionEndsAHoldThatNeedsTooMuchMemory(t *testing.T) {
+	for snapshotSize, compactTo := range map[int64]uint64{0: 5, 2 * DefaultSnapshotBytes: 1} {
+		r := newRetention(t, DefaultSnapshotBytes/4)
+		r.hold(0, "b", 1)
+		r.hold(0, "c", 5)
+		r.snapshotTaken(0, 10, snapshotSize)
+		require.Equal(t, compactTo, r.compactTo, "a snapshot of %d bytes", snapshotSize)
+	}
+}
