@@ -2,10 +2,8 @@ package server_test
 
 import (
 	"context"
-	"fmt"
 	"io"
 	"log/slog"
-	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -221,17 +219,23 @@ func TestNodeThatWaitsToBeAddedTakesNoLease(t *testing.T) {
 	})
 }
 
-func TestIdleConnectionIsClosed(t *testing.T) {
+func TestClientCannotHoldAConnection(t *testing.T) {
 	simulate(t, 1, []string{"a"}, nil, func(t *testing.T, s *site) {
-		s.servers["a"].Serve(":80", http.NotFoundHandler())
-		conn, err := s.Join("client").DialContext(t.Context(), "tcp", "a:80")
-		require.NoError(t, err)
-		defer conn.Close()
-		_, err = fmt.Fprint(conn, "GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n")
-		require.NoError(t, err)
-		require.NoError(t, conn.SetReadDeadline(time.Now().Add(3*time.Minute)))
-		answer, err := io.ReadAll(conn)
-		require.NoError(t, err)
-		require.Contains(t, string(answer), "200 OK")
+		s.servers["a"].Serve(":80", nil)
+		client := s.Join("client")
+		for name, request := range map[string]string{
+			"idle":            "GET /healthz HTTP/1.1\r\nHost: a\r\n\r\n",
+			"unfinished body": "GET /healthz HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n",
+		} {
+			conn, err := client.DialContext(t.Context(), "tcp", "a:80")
+			require.NoError(t, err)
+			defer conn.Close()
+			_, err = io.WriteString(conn, request)
+			require.NoError(t, err)
+			require.NoError(t, conn.SetReadDeadline(time.Now().Add(3*time.Minute)))
+			answer, err := io.ReadAll(conn)
+			require.NoError(t, err, name)
+			require.Contains(t, string(answer), "200 OK", name)
+		}
 	})
 }
