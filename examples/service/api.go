@@ -19,6 +19,9 @@ import (
 const (
 	requestTimeout = 5 * time.Second // below the 10 s that a stopping server waits for requests
 	deliveryPeriod = time.Minute
+	// A job that hangs would stop all later slots. The timeout is above the TTL of the leases, so a
+	// node that is cut off loses its lease first, and another node repeats the slot.
+	deliveryTimeout = 30 * time.Second
 )
 
 // An api reads and changes the stock. It works on every node. Any client that can connect may use it.
@@ -32,6 +35,16 @@ func (a *api) routes() *http.ServeMux {
 	mux.HandleFunc("GET /stock/{item}", a.getCount)
 	mux.HandleFunc("POST /stock/{item}", a.changeCount)
 	return mux
+}
+
+// limitBodyTime keeps a client from holding a connection with a body that it never finishes.
+func limitBodyTime(h http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength != 0 {
+			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(requestTimeout)) // fails if the client is gone
+		}
+		h.ServeHTTP(w, r)
+	})
 }
 
 func (a *api) getCount(w http.ResponseWriter, r *http.Request) {
@@ -106,7 +119,9 @@ func (a *api) deliverRegularly(ctx context.Context) error {
 }
 
 func (a *api) deliver(ctx context.Context, slot time.Time, _ lease.Token) error {
-	res, err := a.propose(ctx, command{Item: "apples", Change: 10, Slot: slot.Unix()})
+	limited, cancel := context.WithTimeout(ctx, deliveryTimeout)
+	defer cancel()
+	res, err := a.propose(limited, command{Item: "apples", Change: 10, Slot: slot.Unix()})
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return err // the lease has ended, and another node repeats the slot

@@ -55,7 +55,7 @@ func serve(ctx context.Context) error {
 	defer func() { _ = s.Close() }() // for the errors below; Run closes it otherwise
 
 	access := admin.Config{Node: s.Transport.Local(), Authorize: admin.Token(os.Getenv("PARLEY_TOKEN"))}
-	page, err := admin.New(access, admin.Raft("state", s.Node), admin.Leases("lease", s.Leases), admin.Gossip("members", s.Cluster))
+	page, err := statusPage(s, access)
 	if err != nil {
 		return err
 	}
@@ -68,8 +68,19 @@ func serve(ctx context.Context) error {
 	shop := &api{server: s, stock: state}
 	mux := shop.routes()
 	mux.Handle("GET /metrics", promhttp.Handler())
-	s.Serve(*httpAddress, mux) // also answers /healthz and /readyz
+	s.Serve(*httpAddress, limitBodyTime(mux)) // also answers /healthz and /readyz
 	s.Serve(*adminAddress, page)
 	s.Go(shop.deliverRegularly)
 	return s.Run(ctx)
+}
+
+// statusPage shows all parts. The page reports no problem of a part that is missing here, such as
+// a certificate of the transport that ends soon.
+func statusPage(s *server.Server, access admin.Config) (*admin.Handler, error) {
+	return admin.New(access,
+		admin.Raft("state", s.Node),
+		admin.Leases("lease", s.Leases),
+		admin.Gossip("members", s.Cluster),
+		admin.Transport("network", s.Transport),
+	)
 }

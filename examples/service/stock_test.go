@@ -2,13 +2,17 @@ package main
 
 import (
 	"fmt"
+	"io"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 func apply(t *testing.T, s *stock, data string) string {
@@ -47,6 +51,26 @@ func TestRepeatedDeliveryIsIgnoredAlsoAfterARestore(t *testing.T) {
 	require.Zero(t, s.count("tea"))
 	require.Contains(t, apply(t, s, delivery), "arrived already")
 	require.JSONEq(t, `{"count":20}`, apply(t, s, `{"item":"apples","change":10,"slot":120}`))
+}
+
+func TestUnfinishedBodyEndsItsConnection(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, node := w.T(), w.Join("a")
+		listener, err := node.Listen("tcp", ":80")
+		require.NoError(t, err)
+		web := &http.Server{Handler: limitBodyTime(new(api).routes())}
+		go web.Serve(listener)
+		defer web.Close()
+		conn, err := w.Join("client").DialContext(t.Context(), "tcp", "a:80")
+		require.NoError(t, err)
+		defer conn.Close()
+		_, err = io.WriteString(conn, "POST /stock/tea HTTP/1.1\r\nHost: a\r\nContent-Length: 9\r\n\r\n{")
+		require.NoError(t, err)
+		require.NoError(t, conn.SetReadDeadline(time.Now().Add(2*requestTimeout)))
+		answer, err := io.ReadAll(conn)
+		require.NoError(t, err)
+		require.Contains(t, string(answer), "400 Bad Request")
+	})
 }
 
 func TestBadRequestsAreRefusedWithTheCause(t *testing.T) {
