@@ -32,6 +32,7 @@
 //     readiness probe. [Node.Health] shows all members, and whether one of them may stop.
 //   - [Node.Leaders] reports every new leader.
 //   - [Connect] returns a [Client], which proposes and reads from outside of the group.
+//     Only members may change the members, move the leader or copy a snapshot.
 //   - [Host] runs many groups on the same nodes, for example one for each shard.
 //   - A [DurableStateMachine] keeps its state on disk, and restarts without a replay.
 //

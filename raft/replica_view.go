@@ -2,6 +2,7 @@ package raft
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/internal/contexterror"
@@ -52,6 +53,14 @@ func (n *replica) view() view {
 		founded: n.published.founded, registered: c.Registered(),
 		ended: n.checkRunning(), unavailable: n.unavailable(), changed: n.changed.Next(),
 	}
+}
+
+// isMember reports whether a node is a member, as far as this one knows. That includes a node whose
+// removal is not committed, and on a leader a future voter that catches up.
+func (n *replica) isMember(name string) bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return name == n.name || slices.ContainsFunc(n.core.Peers(), func(p core.PeerStatus) bool { return p.ID == name })
 }
 
 // hasProposers reports whether a caller still waits for a command in the log.

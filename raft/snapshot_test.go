@@ -185,7 +185,9 @@ func (e *endlessSnapshot) Snapshot() (func(io.Writer) error, error) {
 
 // Invalid requests for pieces get an error and have no other effect.
 func TestInvalidPieceRequests(t *testing.T) {
-	simulate(t, noFaults, frequentSnapshots, func(t *testing.T, s *simulatedGroup) {
+	config := frequentSnapshots
+	config.Learners = []string{"stranger"} // only members may ask for pieces
+	simulate(t, noFaults, config, func(t *testing.T, s *simulatedGroup) {
 		s.start(abc...)
 		s.proposeMany(0, 120, 10)
 		s.waitForAll()

@@ -23,6 +23,21 @@ type Handlers struct {
 	CheckLinks  func(ctx context.Context, timeout time.Duration) Report
 }
 
+// ChangesGroup reports whether a request asks the leader to change the group.
+func (q *Request) ChangesGroup() bool { return q.Op == OpTransfer || q.Op == OpReconfigure }
+
+// IsForMembers reports whether only members may make a request. Clients may make the others, and so
+// may a node that joins the group or was removed from it.
+func (q *Request) IsForMembers() bool {
+	switch q.Op {
+	case OpPropose, OpRead, OpLeader, OpQuery:
+		return false
+	case OpReport:
+		return len(q.Data) > 0 // a link check
+	}
+	return true
+}
+
 // Handle calls the function for a request, and returns the arguments for AppendResponse.
 func (h *Handlers) Handle(ctx context.Context, from string, q *Request) (result []byte, err error) {
 	switch q.Op {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/transport"
 )
 
 // Errors are the errors that a response can contain, so that errors.Is works on the
@@ -16,7 +17,7 @@ import (
 var Errors = [...]error{
 	ErrDropped, ErrUncertain, ErrOverloaded, ErrTooLarge,
 	core.ErrNotLeader, core.ErrBusy, core.ErrMembership, ErrSessionExpired, ErrResultDropped, core.ErrNotReady,
-	ErrQuery, ErrMembershipChanged,
+	ErrQuery, ErrMembershipChanged, transport.ErrDenied,
 }
 
 // refusedMask stands for ErrRefused in a response. It has the bits of ErrDropped, ErrTooLarge

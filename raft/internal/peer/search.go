@@ -23,7 +23,8 @@ type Search struct {
 }
 
 // Run asks all nodes at the same time, until accept returns nil for an answer. Otherwise the
-// error is transport.ErrClosed, or has one reason for each node.
+// error is transport.ErrClosed, transport.ErrDenied if all nodes deny the request, or has one
+// reason for each node.
 func (s *Search) Run(ctx context.Context, accept func(service string, answer Leader) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -49,6 +50,10 @@ func (s *Search) Run(ctx context.Context, accept func(service string, answer Lea
 	requests.Wait()
 	if slices.Contains(errs, nil) {
 		return nil
+	}
+	isOther := func(err error) bool { return !errors.Is(err, transport.ErrDenied) }
+	if !slices.ContainsFunc(errs, isOther) {
+		return errs[0]
 	}
 	reasons := make([]string, len(s.Nodes))
 	for i, err := range errs {
