@@ -34,6 +34,7 @@ type command struct {
 	minArgs, maxArgs int // without the name of the command; maxArgs can be unlimited
 	run              func(r *request) error
 	subcommands      map[string]command // by the first argument
+	onKeys           bool               // it only makes one call of Get or Update, so it can share a round in a pipeline
 	notQueued        bool               // runs at once, even after MULTI
 }
 
@@ -45,33 +46,33 @@ const unlimited = -1
 func (c *commands) table() map[string]command {
 	return map[string]command{
 		// commands_keys.go
-		"get":         {minArgs: 1, maxArgs: 1, run: c.get},
-		"strlen":      {minArgs: 1, maxArgs: 1, run: c.strlen},
-		"getrange":    {minArgs: 3, maxArgs: 3, run: c.getRange},
-		"type":        {minArgs: 1, maxArgs: 1, run: c.typeOf},
-		"mget":        {minArgs: 1, maxArgs: unlimited, run: c.mget},
-		"exists":      {minArgs: 1, maxArgs: unlimited, run: c.exists},
-		"ttl":         {minArgs: 1, maxArgs: 1, run: c.ttl},
-		"pttl":        {minArgs: 1, maxArgs: 1, run: c.pttl},
-		"set":         {minArgs: 2, maxArgs: unlimited, run: c.set},
-		"setex":       {minArgs: 3, maxArgs: 3, run: c.setEx},
-		"psetex":      {minArgs: 3, maxArgs: 3, run: c.psetEx},
-		"setnx":       {minArgs: 2, maxArgs: 2, run: c.setNX},
-		"mset":        {minArgs: 2, maxArgs: unlimited, run: c.mset},
-		"getset":      {minArgs: 2, maxArgs: 2, run: c.getSet},
-		"getdel":      {minArgs: 1, maxArgs: 1, run: c.getDel},
-		"del":         {minArgs: 1, maxArgs: unlimited, run: c.del},
-		"unlink":      {minArgs: 1, maxArgs: unlimited, run: c.del},
-		"incr":        {minArgs: 1, maxArgs: 1, run: c.incr},
-		"decr":        {minArgs: 1, maxArgs: 1, run: c.decr},
-		"incrby":      {minArgs: 2, maxArgs: 2, run: c.incrBy},
-		"decrby":      {minArgs: 2, maxArgs: 2, run: c.decrBy},
-		"incrbyfloat": {minArgs: 2, maxArgs: 2, run: c.incrByFloat},
-		"append":      {minArgs: 2, maxArgs: 2, run: c.append},
-		"setrange":    {minArgs: 3, maxArgs: 3, run: c.setRange},
-		"expire":      {minArgs: 2, maxArgs: unlimited, run: c.expire},
-		"pexpire":     {minArgs: 2, maxArgs: unlimited, run: c.pexpire},
-		"persist":     {minArgs: 1, maxArgs: 1, run: c.persist},
+		"get":         {minArgs: 1, maxArgs: 1, run: c.get, onKeys: true},
+		"strlen":      {minArgs: 1, maxArgs: 1, run: c.strlen, onKeys: true},
+		"getrange":    {minArgs: 3, maxArgs: 3, run: c.getRange, onKeys: true},
+		"type":        {minArgs: 1, maxArgs: 1, run: c.typeOf, onKeys: true},
+		"mget":        {minArgs: 1, maxArgs: unlimited, run: c.mget, onKeys: true},
+		"exists":      {minArgs: 1, maxArgs: unlimited, run: c.exists, onKeys: true},
+		"ttl":         {minArgs: 1, maxArgs: 1, run: c.ttl, onKeys: true},
+		"pttl":        {minArgs: 1, maxArgs: 1, run: c.pttl, onKeys: true},
+		"set":         {minArgs: 2, maxArgs: unlimited, run: c.set, onKeys: true},
+		"setex":       {minArgs: 3, maxArgs: 3, run: c.setEx, onKeys: true},
+		"psetex":      {minArgs: 3, maxArgs: 3, run: c.psetEx, onKeys: true},
+		"setnx":       {minArgs: 2, maxArgs: 2, run: c.setNX, onKeys: true},
+		"mset":        {minArgs: 2, maxArgs: unlimited, run: c.mset, onKeys: true},
+		"getset":      {minArgs: 2, maxArgs: 2, run: c.getSet, onKeys: true},
+		"getdel":      {minArgs: 1, maxArgs: 1, run: c.getDel, onKeys: true},
+		"del":         {minArgs: 1, maxArgs: unlimited, run: c.del, onKeys: true},
+		"unlink":      {minArgs: 1, maxArgs: unlimited, run: c.del, onKeys: true},
+		"incr":        {minArgs: 1, maxArgs: 1, run: c.incr, onKeys: true},
+		"decr":        {minArgs: 1, maxArgs: 1, run: c.decr, onKeys: true},
+		"incrby":      {minArgs: 2, maxArgs: 2, run: c.incrBy, onKeys: true},
+		"decrby":      {minArgs: 2, maxArgs: 2, run: c.decrBy, onKeys: true},
+		"incrbyfloat": {minArgs: 2, maxArgs: 2, run: c.incrByFloat, onKeys: true},
+		"append":      {minArgs: 2, maxArgs: 2, run: c.append, onKeys: true},
+		"setrange":    {minArgs: 3, maxArgs: 3, run: c.setRange, onKeys: true},
+		"expire":      {minArgs: 2, maxArgs: unlimited, run: c.expire, onKeys: true},
+		"pexpire":     {minArgs: 2, maxArgs: unlimited, run: c.pexpire, onKeys: true},
+		"persist":     {minArgs: 1, maxArgs: 1, run: c.persist, onKeys: true},
 
 		// commands_database.go
 		"keys":     {minArgs: 1, maxArgs: 1, run: c.keys},

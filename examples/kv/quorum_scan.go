@@ -21,10 +21,10 @@ func (s *quorumStore) Keys(ctx context.Context, prefix string, from uint64, coun
 		r.Limit = min(count, quorum.MaxList)
 		var page []string
 		if page, r.After, err = s.store.List(ctx, r); err != nil {
-			return nil, 0, noQuorum(err)
+			return nil, 0, explainTimeout(ctx, noQuorum(err), len(keys))
 		}
 		if page, err = s.withoutExpired(ctx, page); err != nil {
-			return nil, 0, err
+			return nil, 0, explainTimeout(ctx, err, len(keys))
 		}
 		if keys = append(keys, page...); r.After == "" {
 			return keys, 0, nil
@@ -39,7 +39,7 @@ func (s *quorumStore) Keys(ctx context.Context, prefix string, from uint64, coun
 // were written while a member ran release 2.
 func (s *quorumStore) withoutExpired(ctx context.Context, keys []string) ([]string, error) {
 	var reads errgroup.Group
-	reads.SetLimit(64)
+	reads.SetLimit(concurrentKeys)
 	for i, key := range keys {
 		reads.Go(func() error {
 			it, err := s.get(ctx, []byte(key), quorum.Read{})

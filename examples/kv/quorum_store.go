@@ -5,9 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/parley-go/parley/gossip"
 	"github.com/parley-go/parley/quorum"
@@ -86,20 +88,68 @@ func (s *quorumStore) waitReady(ctx context.Context) error { return s.store.Read
 // Now returns the time of this node.
 func (s *quorumStore) Now() time.Time { return time.Now() }
 
-// Get reads one key after the other.
+// Get reads the keys side by side.
 func (s *quorumStore) Get(ctx context.Context, keys ...[]byte) ([]*item, error) {
 	read := quorum.Read{Session: s.session}
 	if s.session != nil {
 		read.R = 1
 	}
 	items := make([]*item, len(keys))
-	for i, key := range keys {
-		var err error
-		if items[i], err = s.get(ctx, key, read); err != nil {
-			return nil, err
-		}
+	err := forEachKey(ctx, keys, func(i int) (err error) {
+		items[i], err = s.get(ctx, keys[i], read)
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return items, nil
+}
+
+// concurrentKeys is how many keys of one command are in progress at a time. Their requests share
+// calls and syncs.
+const concurrentKeys = 64
+
+// forEachKey calls f for the positions of all keys: in order for equal keys, and otherwise side by
+// side. It begins no further key after an error.
+func forEachKey(ctx context.Context, keys [][]byte, f func(i int) error) error {
+	if len(keys) == 1 {
+		return f(0)
+	}
+	positions := map[string][]int{}
+	for i, key := range keys {
+		positions[string(key)] = append(positions[string(key)], i)
+	}
+	var calls errgroup.Group
+	var failed atomic.Bool
+	var done atomic.Int64
+	calls.SetLimit(concurrentKeys)
+	for _, equal := range positions {
+		calls.Go(func() error {
+			for _, i := range equal {
+				if failed.Load() {
+					return nil
+				}
+				if err := f(i); err != nil {
+					failed.Store(true)
+					return err
+				}
+				done.Add(1)
+			}
+			return nil
+		})
+	}
+	return explainTimeout(ctx, calls.Wait(), int(done.Load()))
+}
+
+// explainTimeout adds to an error of the store that the time ran out after some keys had worked.
+// The nodes that it names may then be healthy.
+func explainTimeout(ctx context.Context, err error, done int) error {
+	reply, _ := errors.AsType[replyError](err)
+	cause, fromStore := strings.CutPrefix(string(reply), codeNoQuorum)
+	if !fromStore || done == 0 || ctx.Err() == nil {
+		return err
+	}
+	return replyError(fmt.Sprintf("%sthe command took longer than -timeout, and ended after %d keys: %s", codeNoQuorum, done, cause))
 }
 
 // IsAtomic reports false.
@@ -133,22 +183,27 @@ func (s *quorumStore) getStored(ctx context.Context, key []byte, read quorum.Rea
 	return &it, nil
 }
 
-// Update applies one update after the other. After an error, the first ones may be done.
+// Update applies the updates of different keys side by side. After an error, some may be done.
 func (s *quorumStore) Update(ctx context.Context, updates ...update) ([]result, error) {
-	results := make([]result, len(updates))
+	keys := make([][]byte, len(updates))
 	for i, u := range updates {
-		var err error
-		if results[i].Done, err = s.update(ctx, u); err != nil {
+		if err := u.checkSize(); err != nil {
 			return nil, err
 		}
+		keys[i] = u.Key
+	}
+	results := make([]result, len(updates))
+	err := forEachKey(ctx, keys, func(i int) (err error) {
+		results[i].Done, err = s.update(ctx, updates[i])
+		return err
+	})
+	if err != nil {
+		return nil, err
 	}
 	return results, nil
 }
 
 func (s *quorumStore) update(ctx context.Context, u update) (done bool, err error) {
-	if err := u.checkSize(); err != nil {
-		return false, err
-	}
 	switch {
 	case u.ReturnOld || u.KeepTTL:
 		return false, errNeedsRaft
@@ -184,12 +239,14 @@ func (s *quorumStore) put(ctx context.Context, key string, it item) error {
 	return noQuorum(err)
 }
 
+const codeNoQuorum = "NOQUORUM "
+
 // noQuorum returns the reply for an error of package quorum.
 func noQuorum(err error) error {
 	if err == nil {
 		return nil
 	}
-	return replyError("NOQUORUM " + strings.TrimPrefix(err.Error(), "quorum: "))
+	return replyError(codeNoQuorum + strings.TrimPrefix(err.Error(), "quorum: "))
 }
 
 func (s *quorumStore) info() []section {

@@ -1,21 +1,21 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"net"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 )
 
 // A serverConfig has the limits for clients. All fields are required.
 type serverConfig struct {
 	maxClients     int
-	idleTimeout    time.Duration // for the next bytes of a client
+	maxUnread      int64         // bytes of replies that wait for their clients, in total
 	writeTimeout   time.Duration // for a client to accept a reply
 	commandTimeout time.Duration
 	drainTimeout   time.Duration // for the clients to disconnect at a shutdown
@@ -24,7 +24,7 @@ type serverConfig struct {
 func defaultServerConfig() serverConfig {
 	return serverConfig{
 		maxClients:     1000,
-		idleTimeout:    5 * time.Minute,
+		maxUnread:      128 << 20,
 		writeTimeout:   10 * time.Second,
 		commandTimeout: 2 * time.Second,
 		drainTimeout:   time.Second,
@@ -32,7 +32,7 @@ func defaultServerConfig() serverConfig {
 }
 
 // A server accepts Redis clients. Each client has its own goroutine, which executes the
-// commands of the client one after the other.
+// commands of the client in their order.
 type server struct {
 	config   serverConfig
 	listener net.Listener
@@ -44,14 +44,15 @@ type server struct {
 	stopReading context.CancelFunc
 	goroutines  sync.WaitGroup
 
-	clients  connections
-	accepted atomic.Int64
-	rejected atomic.Int64 // because of maxClients
-	executed atomic.Int64 // commands
+	clients   connections
+	replyRoom *semaphore.Weighted // see maxUnread
+	accepted  atomic.Int64
+	rejected  atomic.Int64 // because of maxClients
+	executed  atomic.Int64 // commands
 }
 
 func newServer(config serverConfig) *server {
-	s := &server{config: config, clients: connections{limit: config.maxClients}}
+	s := &server{config: config, clients: connections{limit: config.maxClients}, replyRoom: semaphore.NewWeighted(config.maxUnread)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.reading, s.stopReading = context.WithCancel(s.ctx)
 	return s
@@ -118,88 +119,10 @@ func (s *server) serveClient(conn *connection, client *client) {
 	keepDeadline := context.AfterFunc(s.reading, func() { _ = conn.SetReadDeadline(time.Now()) })
 	defer keepDeadline()
 
-	c := &clientConn{Conn: conn.Conn, config: s.config, reading: s.reading}
-	c.replies = bufio.NewWriter(c)
-	commands := bufio.NewReaderSize(c, maxLine)
-	for !client.quit {
-		args, err := readCommand(commands)
-		if s.reading.Err() != nil {
-			c.linger()
-			return
-		}
-		if tooLarge, ok := errors.AsType[sizeError](err); ok {
-			if _, err = c.replies.Write(client.reject(tooLarge.reply)); err == nil {
-				err = tooLarge.skipRest(commands)
-			}
-			if err == nil {
-				continue
-			}
-		}
-		if mistake, ok := errors.AsType[protocolError](err); ok {
-			fmt.Fprintf(c.replies, "-ERR %v\r\n", mistake)
-			c.linger()
-			return
-		}
-		if err != nil {
-			return
-		}
-		conn.used.Store(true)
-		if _, err := c.replies.Write(s.execute(client, args)); err != nil {
-			return
-		}
+	c := &clientConn{
+		conn: conn, reading: s.reading, timeout: s.config.commandTimeout, executed: &s.executed,
+		pipeline: pipeline{commands: s.commands, client: client},
+		writer:   replyWriter{conn: conn.Conn, timeout: s.config.writeTimeout, room: s.replyRoom},
 	}
-	_ = c.replies.Flush()
-}
-
-func (s *server) execute(client *client, args [][]byte) (reply []byte) {
-	s.executed.Add(1)
-	ctx, cancel := context.WithTimeout(s.ctx, s.config.commandTimeout)
-	defer cancel()
-	return s.commands.execute(ctx, client, args)
-}
-
-// A clientConn is a connection with timeouts, and with a buffer for replies.
-type clientConn struct {
-	net.Conn
-	config  serverConfig
-	reading context.Context // see server
-	replies *bufio.Writer
-}
-
-// Read sends the replies in the buffer first, because the client may wait for them. So the
-// replies to many commands that arrive together are sent together.
-func (c *clientConn) Read(p []byte) (int, error) {
-	if err := c.replies.Flush(); err != nil {
-		return 0, err
-	}
-	if err := c.SetReadDeadline(time.Now().Add(c.config.idleTimeout)); err != nil {
-		return 0, err
-	}
-	if err := c.reading.Err(); err != nil { // checked last, because a shutdown also sets the deadline
-		return 0, err
-	}
-	return c.Conn.Read(p)
-}
-
-func (c *clientConn) Write(p []byte) (int, error) {
-	if err := c.SetWriteDeadline(time.Now().Add(c.config.writeTimeout)); err != nil {
-		return 0, err
-	}
-	return c.Conn.Write(p)
-}
-
-const lingerTimeout = time.Second
-
-// linger sends the last replies before the server closes the connection. It also reads what the
-// client still sends, for at most lingerTimeout. Otherwise the operating system would reset the
-// connection, and the client might not receive the replies.
-func (c *clientConn) linger() {
-	if c.replies.Flush() != nil {
-		return
-	}
-	tcp, ok := c.Conn.(*net.TCPConn)
-	if !ok || tcp.CloseWrite() != nil || tcp.SetReadDeadline(time.Now().Add(lingerTimeout)) != nil {
-		return
-	}
-	_, _ = io.CopyN(io.Discard, tcp, 1<<20)
+	c.serve()
 }

@@ -198,15 +198,18 @@ func TestOneHostKeepsNoOtherOut(t *testing.T) {
 	require.Equal(t, []string{"a", "a", "a", "b", "b", "c"}, evicted)
 }
 
-func TestServerDisconnectsIdleClients(t *testing.T) {
-	config := defaultServerConfig()
-	config.idleTimeout = 20 * time.Millisecond
-	_, address := startMemoryServer(t, config)
-	connect(t, address).requireClosed()
-
-	half := connect(t, address) // in the middle of a command
-	half.send("*2\r\n$4\r\nEC")
-	half.requireClosed()
+func TestServerRunsNoCommandInARequestOfHTTP(t *testing.T) {
+	_, address := startMemoryServer(t, defaultServerConfig())
+	for _, head := range []string{"POST / HTTP/1.1\r\n", "PUT / HTTP/1.1\r\nhost: localhost\r\n"} {
+		browser := connect(t, address)
+		browser.send(head + "\r\nSET k v\r\n")
+		replies, err := io.ReadAll(browser.r)
+		require.NoError(t, err)
+		require.NotContains(t, string(replies), "+OK")
+	}
+	client := connect(t, address)
+	client.send("EXISTS k\r\n")
+	require.Equal(t, ":0", client.readLine())
 }
 
 // The server disconnects a client that does not read its replies. Other clients do not wait
