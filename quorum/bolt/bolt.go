@@ -40,7 +40,8 @@ type Storage struct {
 	commitMu sync.Mutex // held during a commit
 	summary  summary    // of the last commit; guarded by commitMu
 
-	lossReported atomic.Bool // Scan has reported that records were lost
+	refusal      atomic.Pointer[refusal] // the last one
+	lossReported atomic.Bool             // Scan has reported that records were lost
 
 	mu     sync.Mutex
 	next   *batch // collects writes until the commit in progress ends; guarded by mu

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -148,7 +149,9 @@ func TestDamageIsReported(t *testing.T) {
 	}
 }
 
-func TestAFullDiskFailsOnlyTheWrite(t *testing.T) {
+func TestAFullDiskFailsOnlyTheWrite(t *testing.T) { synctest.Test(t, testFullDisk) }
+
+func testFullDisk(t *testing.T) {
 	s := open(t, newPath(t))
 	require.NoError(t, s.Put("k", record("old")))
 	large := record(string(make([]byte, 1<<20)))
@@ -159,6 +162,10 @@ func TestAFullDiskFailsOnlyTheWrite(t *testing.T) {
 	requireEntries(t, open(t, writeFile(t, backUp(t, s))), want)
 
 	s.db.MaxSize = 0
+	require.Error(t, s.Put("later", large), "the Storage has asked bbolt again at once")
+	require.NoError(t, s.Delete("other"))
+	require.NoError(t, s.SaveState([]byte("state")))
+	time.Sleep(refusalTime)
 	require.NoError(t, s.Put("later", large))
 	requireEntries(t, reopen(t, s), append(want, quorum.Entry{Key: "later", Record: large}))
 }

@@ -3,6 +3,7 @@ package bolt
 import (
 	"fmt"
 	"runtime"
+	"time"
 
 	"go.etcd.io/bbolt"
 
@@ -28,6 +29,9 @@ func (s *Storage) write(w write) error {
 	if len(w.key) < 1 || len(w.key) > quorum.MaxKey {
 		return fmt.Errorf("%w: key has %d bytes: must have 1 to %d", quorum.ErrInvalid, len(w.key), quorum.MaxKey)
 	}
+	if err := s.recentRefusal(); err != nil && w.bucket == recordsBucket && w.value != nil {
+		return err
+	}
 	s.mu.Lock()
 	first := s.next == nil
 	if first {
@@ -41,6 +45,23 @@ func (s *Storage) write(w write) error {
 	}
 	<-b.done
 	return b.err
+}
+
+// refusalTime is how long new records fail after a failed commit, without a commit of their own.
+// After each failure, as on a full disk, bbolt reads all pages to find the free ones again.
+const refusalTime = time.Second
+
+// A refusal is the error of a commit that has changed nothing.
+type refusal struct {
+	err error
+	at  time.Time
+}
+
+func (s *Storage) recentRefusal() error {
+	if r := s.refusal.Load(); r != nil && time.Since(r.at) < refusalTime {
+		return r.err
+	}
+	return nil
 }
 
 func (s *Storage) commit(b *batch) {
@@ -75,6 +96,8 @@ func (s *Storage) update(f func(*bbolt.Tx, *summary) error) error {
 		// Before its meta page, a commit writes only to free pages, so its failure does no harm.
 		if s.lastCommit() != s.summary.Commit {
 			s.fail(fmt.Errorf("an earlier write has failed, and may be on the disk or not: %w", err))
+		} else {
+			s.refusal.Store(&refusal{s.withPath(err), time.Now()})
 		}
 		return err
 	}

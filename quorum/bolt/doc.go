@@ -11,7 +11,7 @@
 // # What to know
 //
 //   - A write returns when it is synced to disk. Concurrent writes share a sync.
-//   - If the disk is full, writes fail until there is space again. Reads and backups go on.
+//   - If the disk is full, writes fail until a second after there is space again. Reads and backups go on.
 //     If the very last step of a commit fails, all calls fail until the file is opened
 //     again, because it is unknown what the disk has.
 //   - The file reuses the space of deleted keys, but never shrinks.

@@ -15,7 +15,8 @@ import (
 const backupsDir = "backups.tmp"
 
 // WriteTo writes a consistent copy of the directory to w as a tar archive, and returns its size.
-// Reads and writes go on in the meantime, but the directory keeps the tables that they replace.
+// Writes pause while it copies the log. Then reads and writes go on, but the directory keeps the
+// tables that they replace.
 // To restore the copy, unpack it into an empty directory.
 func (s *Storage) WriteTo(w io.Writer) (n int64, err error) {
 	var temp string
@@ -28,6 +29,8 @@ func (s *Storage) WriteTo(w io.Writer) (n int64, err error) {
 		if temp, err = os.MkdirTemp(parent, ""); err != nil {
 			return err
 		}
+		s.commits.running.Lock() // a copy of a log that is being written can look damaged
+		defer s.commits.running.Unlock()
 		return s.db.Checkpoint(filepath.Join(temp, "copy"), pebble.WithFlushedWAL())
 	})
 	if err != nil {

@@ -2,19 +2,13 @@ package pebble
 
 import (
 	"encoding/binary"
-	"fmt"
 	"runtime"
-	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/parley-go/parley/quorum/internal/hashtree"
 )
-
-// minFreeBytes is the space that records must leave on the disk. Pebble needs it for its log and
-// its list of tables, where it cannot survive a failed write.
-const minFreeBytes = 64 << 20
 
 // A change replaces a record or the state.
 type change struct {
@@ -65,9 +59,6 @@ func (s *Storage) commit(c change) error {
 
 // write writes the changes, and their effect on the index, in one synced batch.
 func (s *Storage) write(changes []change) error {
-	if err := s.checkSpace(changes); err != nil {
-		return err
-	}
 	b, totals, buckets := s.db.NewBatch(), s.sums.getTotals(), make(map[uint16]uint64, len(changes))
 	for _, c := range changes {
 		c.addTo(b)
@@ -90,16 +81,6 @@ func (s *Storage) write(changes []change) error {
 	_ = s.count.set(s.count.n + 1) // the file may have a lower count
 	s.sums.update(buckets, totals)
 	return b.Close()
-}
-
-func (s *Storage) checkSpace(changes []change) error {
-	if !slices.ContainsFunc(changes, func(c change) bool { return c.entry.Key != "" }) {
-		return nil
-	}
-	if usage, err := s.files.GetDiskUsage(s.dir); err == nil && usage.AvailBytes < minFreeBytes { // not all file systems can tell
-		return fmt.Errorf("the disk is full: it has %d MiB free, and must keep %d", usage.AvailBytes>>20, minFreeBytes>>20)
-	}
-	return nil
 }
 
 func (c change) addTo(b *pebble.Batch) {

@@ -21,7 +21,9 @@
 // # What to know
 //
 //   - A write returns when it is synced to disk. Concurrent writes share a sync.
-//   - Writes of records fail while the disk has less than 64 MiB free. Reads go on.
+//   - Writes of values fail while the disk has less than 64 MiB free, and those of tombstones below
+//     40 MiB. Both also fail while Pebble has no room to merge its tables, which it tries again after
+//     at most 30 seconds. Reads go on.
 //   - If the disk fails a write to the log, all calls fail until the process is restarted.
 //     If it fails a write to the list of tables, Pebble cannot go on, and the process panics.
 //   - [Storage.WriteTo] makes a backup while the node runs. To start a node from a backup,

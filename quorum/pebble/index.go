@@ -21,7 +21,7 @@ func (x index) Err() error {
 	if err := x.s.damage.Load(); err != nil {
 		return *err
 	}
-	return nil
+	return withDirectory(x.s.dir, x.s.files.failure())
 }
 
 // Get computes the entry from the record, which the node has usually just read.

@@ -48,7 +48,8 @@ type Config struct {
 // needs a directory without files, except for hidden ones.
 //
 // Errors: [ErrLocked], [quorum.ErrInvalid], [quorum.ErrCorrupt], [quorum.ErrNewerFormat],
-// and those of the file system and of Pebble.
+// and those of the file system and of Pebble. Open needs free space for the writes in its log, at most
+// 34 MiB. Without it, the error matches syscall.ENOSPC.
 func Open(dir string, c Config) (*Storage, error) {
 	const minCacheBytes = 2*memTableBytes + 8<<20
 	check := validate.New(quorum.ErrInvalid, "Config")
@@ -111,8 +112,9 @@ func lockDirectory(dir string) (io.Closer, error) {
 
 // open opens a directory that exists.
 func open(files vfs.FS, dir string, c Config) (*Storage, error) {
-	s := &Storage{files: files, dir: dir}
+	s := &Storage{files: &pausingFS{FS: files, closing: make(chan struct{})}, dir: dir}
 	if err := s.use(func() error { return s.open(c) }); err != nil {
+		close(s.files.closing)
 		if s.db != nil && !s.holdsLocks.Load() {
 			_ = s.db.Close() // the first error says more
 		}
@@ -130,6 +132,9 @@ func (s *Storage) open(c Config) error {
 		return err
 	}
 	if err := s.files.RemoveAll(s.files.PathJoin(s.dir, backupsDir)); err != nil {
+		return err
+	}
+	if err := checkSpaceForOpen(s.files, s.dir, names); err != nil {
 		return err
 	}
 	if err := s.count.open(s.files, s.dir); err != nil {
@@ -168,7 +173,11 @@ func (s *Storage) options(c Config) *pebble.Options {
 		MemTableSize:          memTableBytes,
 		L0StopWritesThreshold: 32,
 		Logger:                logger{cmp.Or(c.Logger, slog.New(slog.DiscardHandler))},
-		EventListener:         &pebble.EventListener{DataCorruption: s.noteDamage},
+		EventListener: &pebble.EventListener{
+			DataCorruption: s.noteDamage,
+			FlushEnd:       func(info pebble.FlushInfo) { s.files.noteResult(info.Err) },
+			CompactionEnd:  func(info pebble.CompactionInfo) { s.files.noteResult(info.Err) },
+		},
 	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)

@@ -10,7 +10,6 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/quorum/internal/hashtree"
@@ -20,7 +19,7 @@ import (
 // two writes of one key must not overlap. Damaged data is reported as [quorum.ErrCorrupt], and use
 // after Close as [quorum.ErrClosed].
 type Storage struct {
-	files vfs.FS
+	files *pausingFS
 	dir   string
 	lock  io.Closer // may be nil
 	db    *pebble.DB
@@ -144,7 +143,20 @@ func (s *Storage) Put(key string, r quorum.Record) error {
 	if err != nil {
 		return err
 	}
+	if err := s.use(func() error { return s.checkSpace(r) }); err != nil {
+		return err
+	}
 	return s.replace(key, r, encoded)
+}
+
+func (s *Storage) checkSpace(r quorum.Record) error {
+	if err := s.files.failure(); err != nil { // the write would wait when the memtables are full
+		return err
+	}
+	if r.Deleted {
+		return checkFreeSpace(s.files, s.dir, minFreeForTombstones)
+	}
+	return checkFreeSpace(s.files, s.dir, minFreeForValues)
 }
 
 // Delete removes the record of key, if there is one.
@@ -247,6 +259,7 @@ func (s *Storage) Close() error {
 		return nil
 	}
 	s.closed = true
+	close(s.files.closing)
 	if s.holdsLocks.Load() {
 		return withDirectory(s.dir, errors.New("the database has failed, and cannot be closed: restart the process"))
 	}

@@ -89,7 +89,7 @@ func TestStorageWithLossOfPower(t *testing.T) {
 		LosePower: func(s quorum.Storage) (quorum.Storage, error) {
 			crash := vfs.CrashCloneCfg{UnsyncedDataPercent: losses / 3 % 2 * 50, RNG: rand.New(rand.NewPCG(uint64(losses), 0))}
 			losses++
-			after, err := open(s.(*Storage).files.(*vfs.MemFS).CrashClone(crash), "", Config{})
+			after, err := open(s.(*Storage).files.FS.(*vfs.MemFS).CrashClone(crash), "", Config{})
 			if err == nil {
 				requireIndexMatchesRecords(t, after, crash.RNG)
 			}
