@@ -56,10 +56,7 @@ func mustDial(t *testing.T, address string) *connection {
 // do sends a command and returns its reply. After an error other than errNull or a
 // replyError, the connection must not be used again.
 func (c *connection) do(args ...string) (string, error) {
-	request := fmt.Appendf(nil, "*%d\r\n", len(args))
-	for _, arg := range args {
-		request = fmt.Appendf(request, "$%d\r\n%s\r\n", len(arg), arg)
-	}
+	request := appendCommand(nil, args...)
 	if err := c.SetDeadline(time.Now().Add(c.timeout)); err != nil {
 		return "", err
 	}
@@ -67,6 +64,14 @@ func (c *connection) do(args ...string) (string, error) {
 		return "", err
 	}
 	return c.readReply()
+}
+
+func appendCommand(request []byte, args ...string) []byte {
+	request = fmt.Appendf(request, "*%d\r\n", len(args))
+	for _, arg := range args {
+		request = fmt.Appendf(request, "$%d\r\n%s\r\n", len(arg), arg)
+	}
+	return request
 }
 
 // readReply reads a reply of any type except an array.

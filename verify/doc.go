@@ -16,6 +16,7 @@
 //     seeds: SIM_SEEDS=1000 go test -run Simulated
 //   - quorum_commands_test.go restores the backups of kv, and aborts a change of its nodes.
 //   - operate follows the runbooks with the command parley, and tests the page of package admin.
+//   - pipeline_test.go checks with porcupine that pipelined commands keep their order.
 //   - start/ follows docs/getting-started.md.
 //   - restart_test.go restarts servers under load, and allows no command to fail.
 //   - durable/ kills Raft nodes whose state machine is a bbolt database.

@@ -17,7 +17,7 @@ func startDiskCluster(t *testing.T, names ...string) *cluster {
 	t.Helper()
 	dir := t.TempDir()
 	return startServers(t, names, func(name string) []string {
-		return append(shortTimeouts(), "-data", filepath.Join(dir, name), "-nodes", "a,b,c")
+		return append(shortTimeouts(), "-data", filepath.Join(dir, name), "-nodes", "a,b,c", "-engine", "bolt")
 	})
 }
 

@@ -103,7 +103,7 @@ func chooseEngine(dir, wanted string, restored bool) (string, error) {
 	case restored && !hasBackup(dir):
 		return "", fmt.Errorf("-restored needs the backup under the name %s, or unpacked into %s, but in %s it is missing, empty or incomplete", quorumFile, quorumFolder, dir)
 	case len(found) == 0:
-		return cmp.Or(wanted, engineBolt), nil
+		return cmp.Or(wanted, enginePebble), nil
 	case len(found) > 1:
 		return "", fmt.Errorf("%s has both %s and %s: move the one with the older records away (release 2 creates an empty %[2]s)", dir, quorumFile, quorumFolder)
 	case wanted != "" && wanted != found[0]:

@@ -84,8 +84,8 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 		"must be the same on all nodes")
 	flags.IntVar(&c.replicas, "replicas", 3, "-mode ap: `number` of nodes that store each key; must be the same on all nodes")
 	flags.StringVar(&c.dir, "data", "", "`folder` for the data of this node; without it, -mode ap keeps the data in memory")
-	flags.Var((*cli.Keyword)(&c.engine), "engine", "-mode ap: `name` of the engine for a new -data: bolt (default) keeps all keys in memory;\n"+
-		"pebble writes faster, and may have more keys than fit into memory")
+	flags.Var((*cli.Keyword)(&c.engine), "engine", "-mode ap: `name` of the engine for a new -data: pebble (default) may have more keys than fit\n"+
+		"into memory; bolt has a single file, keeps all keys in memory, and writes more slowly")
 	flags.BoolVar(&c.restored, "restored", false, "-mode ap: the data is from a backup, so the node copies what it lacks before it counts")
 	flags.Var((*cli.Keyword)(&c.reads), "reads", "-mode cp: `method` index: a majority confirms the leader for every read; method lease is faster,\n"+
 		"but relies on clocks that run at the same speed; must be the same on all nodes")
