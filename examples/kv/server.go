@@ -24,7 +24,7 @@ type serverConfig struct {
 func defaultServerConfig() serverConfig {
 	return serverConfig{
 		maxClients:     1000,
-		maxUnread:      128 << 20,
+		maxUnread:      24 << 20,
 		writeTimeout:   10 * time.Second,
 		commandTimeout: 2 * time.Second,
 		drainTimeout:   time.Second,
