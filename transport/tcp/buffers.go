@@ -20,12 +20,21 @@ type bufferPool struct {
 	pools [13]sync.Pool // of *buffer, by size; the largest has room for every frame
 }
 
+// sizeClass returns the index of the pool for n bytes. Its buffers have the capacity
+// smallestBuffer<<index.
+func sizeClass(n int) (index int) {
+	for smallestBuffer<<index < n {
+		index++
+	}
+	return index
+}
+
+// bufferCapacity returns the capacity of the buffer that get returns for n bytes.
+func bufferCapacity(n int) int { return smallestBuffer << sizeClass(n) }
+
 // get returns an empty buffer with room for at least n bytes.
 func (p *bufferPool) get(n int) *buffer {
-	i := 0
-	for smallestBuffer<<i < n {
-		i++
-	}
+	i := sizeClass(n)
 	if b, ok := p.pools[i].Get().(*buffer); ok {
 		return b
 	}
@@ -37,10 +46,6 @@ func (p *bufferPool) put(b *buffer) {
 	if b == nil {
 		return
 	}
-	i := 0
-	for smallestBuffer<<i < cap(b.bytes) {
-		i++
-	}
 	b.bytes = b.bytes[:0]
-	p.pools[i].Put(b)
+	p.pools[sizeClass(cap(b.bytes))].Put(b)
 }

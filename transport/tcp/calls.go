@@ -49,7 +49,7 @@ func (t *callTable) add(call *pendingCall) (id uint64, err error) {
 		return 0, errConnClosed
 	}
 	if t.count >= t.limit {
-		return 0, fmt.Errorf("%w: %d calls are in flight", transport.ErrOverflow, t.count)
+		return 0, fmt.Errorf("%w: %d calls are in flight, the limit of MaxCalls", transport.ErrOverflow, t.count)
 	}
 	if len(t.free) == 0 {
 		t.free = append(t.free, uint32(len(t.slots)))

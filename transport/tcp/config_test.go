@@ -30,6 +30,7 @@ func TestInvalidConfig(t *testing.T) {
 		"Config.MaxMessage is 10: must be from 1024 to 268435456":  {Plaintext: true, MaxMessage: 10},
 		"Config.MaxMessage is -1":                                  {Plaintext: true, MaxMessage: -1},
 		"Config.MaxQueue is 2000: must be from 66560":              {Plaintext: true, MaxMessage: 1024, MaxQueue: 2000},
+		"Config.MaxMemory is 1000: must be at least 51118080":      {Plaintext: true, MaxMemory: 1000},
 		"Config.MaxCalls is 65537: must be from 1 to 65536":        {Plaintext: true, MaxCalls: 65537},
 		"Config.MaxPeers is -5":                                    {Plaintext: true, MaxPeers: -5},
 		"Config.MaxHandshakes is -5":                               {Plaintext: true, MaxHandshakes: -5},
@@ -60,9 +61,11 @@ func TestNodesWithDifferentLimits(t *testing.T) {
 		for _, size := range []int{2001, 1_000_000} {
 			_, err := a.Call(t.Context(), "b", "echo", make([]byte, size))
 			require.ErrorIs(t, err, transport.ErrTooLarge, "the request")
+			require.ErrorContains(t, err, "the request is over the node's MaxMessage (2000), and was not handled")
 		}
 		_, err := b.Call(t.Context(), "a", "large", nil)
 		require.ErrorIs(t, err, transport.ErrTooLarge, "the response")
+		require.ErrorContains(t, err, "the handler has run, but its response is over MaxMessage (2000)")
 		require.NoError(t, call(t, a, "b"))
 		require.Equal(t, uint64(1), peerStats(a, "a").Connects+peerStats(b, "b").Connects+1)
 

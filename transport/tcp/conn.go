@@ -32,8 +32,10 @@ type conn struct {
 	ready        chan struct{} // closed when small is connected
 	done         chan struct{} // closed when the connection has failed or was closed
 
-	calls    callTable    // made by this node; only if dialled
-	requests requestQueue // of the peer; only if not dialled
+	calls       callTable                       // made by this node; only if dialled
+	requests    requestQueue                    // of the peer; only if not dialled
+	replying    atomic.Int64                    // bytes of responses that are about to be queued
+	lastDropped atomic.Pointer[droppedResponse] // nil once there is room for it
 
 	// One-way messages of one service must stay in order. So a service that has sent a
 	// large message sends all later ones on the large stream, too.
@@ -108,6 +110,7 @@ func (c *conn) connect(s *stream, sock *socket, keepAlive time.Duration) bool {
 		c.peer.connected()
 		if c.dialled {
 			c.peer.dialError = nil
+			c.peer.member.Store(true)
 			c.t.running.Go(c.closeWhenIdle)
 		}
 		if c.wantsLarge && c.large.socket == nil {

@@ -28,10 +28,27 @@
 // A node connects to a peer when it first sends something to it. Two nodes that call each
 // other have two connections, so each must be able to reach the other. Large messages and
 // calls use a connection of their own and do not delay small ones. Unused connections are
-// closed after a while.
+// closed after a while. With Config.Listener and Config.Dial, nodes can share a port with HTTP,
+// or use a proxy or a Unix socket.
 //
 // After a failure to connect, calls to that peer fail at once for a short time, which grows
 // with each failure. Nothing is sent twice.
+//
+// # Limits
+//
+// A node holds at most Config.MaxMemory bytes for its peers, by default 128 MiB. That covers
+// everything that waits to be sent, large bodies that are arriving, and requests until their
+// handlers return. Each peer may hold as much as is still free, so one slow peer gets at most
+// half. Clients, which are the peers that the node has never dialled, together get at most three
+// quarters. A peer that keeps up always has room for small messages and a few small calls.
+//
+// Past the limit, Send and Call return ErrOverflow at once, and the node refuses requests with
+// ErrOverflow and drops large messages. If a handler has run and its response has no room, the
+// call fails with ErrUnreachable, as if the connection had been lost. Each error names the limit.
+//
+// The limit does not cover what handlers allocate, or the buffers of the connections. Those take
+// about 100 KiB for each connection, and up to 1.5 MiB while its peer does not read.
+// Config.MaxPeers limits their number. The garbage collector can double all of these figures.
 //
 // # What to know
 //

@@ -131,6 +131,21 @@ func ExampleTransport_Stats() {
 	// Output: b: up true, slow false, requests sent 1
 }
 
+// A program warns a month before its certificate expires.
+func ExampleTransport_Certificate() {
+	authority, err := tcp.NewAuthority()
+	if err != nil {
+		log.Fatal(err)
+	}
+	node := listenWithTLS(authority, "a", tcp.Config{})
+	defer node.Close()
+	needsRenewal := func(c tcp.CertificateStatus) bool {
+		return c.Problem != nil || time.Until(c.NotAfter) < 30*24*time.Hour
+	}
+	fmt.Println(needsRenewal(node.Certificate()))
+	// Output: false
+}
+
 // Keep the key of the authority where certificates are issued, and give each node its credentials, for
 // example as files.
 func ExampleAuthority() {

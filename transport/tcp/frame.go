@@ -43,9 +43,12 @@ const (
 	statusOK    status = iota
 	statusError        // the body is the text
 	statusNoService
-	statusTooLarge
-	statusOverflow
+	statusTooLarge   // the body names the limit, or is empty
+	statusOverflow   // the same; the handler has not run
 	statusCodedError // the body is the length of the code 1, the code, the text; from versionWithCodes on
+	// statusResponseDropped means that the handler has run, and that there was no room for its
+	// response. The body is the text. Older nodes take every unknown status for statusError.
+	statusResponseDropped
 )
 
 const (

@@ -81,7 +81,7 @@ func TestHelloOfAnotherProtocol(t *testing.T) {
 }
 
 func newFrameReader(source io.Reader, maxBody int, checksums bool) *frameReader {
-	return &frameReader{source: source, checksums: checksums, maxBody: maxBody, pool: &bufferPool{}, buffer: make([]byte, 4<<10)}
+	return &frameReader{source: source, checksums: checksums, maxBody: maxBody, pool: &bufferPool{}, memory: unlimitedMemory(), buffer: make([]byte, 4<<10)}
 }
 
 func TestFrameReaderReadsAllSizes(t *testing.T) {

@@ -56,6 +56,12 @@ type pipeListener struct {
 	close  context.CancelFunc
 }
 
+func newPipeListener(addr string) *pipeListener {
+	l := &pipeListener{addr: addr, conns: make(chan net.Conn)}
+	l.closed, l.close = context.WithCancel(context.Background())
+	return l
+}
+
 func (l *pipeListener) Addr() net.Addr { return &net.UnixAddr{Name: l.addr} }
 
 func (l *pipeListener) Close() error {
@@ -74,8 +80,7 @@ func (l *pipeListener) Accept() (net.Conn, error) {
 
 // attach returns a copy of config for a node at addr.
 func (n *pipeNetwork) attach(addr string, config tcp.Config) tcp.Config {
-	l := &pipeListener{addr: addr, conns: make(chan net.Conn)}
-	l.closed, l.close = context.WithCancel(context.Background())
+	l := newPipeListener(addr)
 	n.listeners.Store(addr, l)
 	config.Listener = l
 	if config.Dial == nil {

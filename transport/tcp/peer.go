@@ -22,6 +22,11 @@ type peer struct {
 	name  string
 	count counters
 
+	knownSince time.Time
+	// member says that this node has reached the peer by dialling. Every protocol dials its
+	// members. The other peers are clients, and cannot take all the room.
+	member       atomic.Bool
+	memory       memoryAccount
 	requests     requestLimit
 	deliveryLock chan struct{} // 1 slot; taken by the reader that runs handlers of one-way messages
 
@@ -56,12 +61,14 @@ var errPeerRemoved = errors.New("peer was removed")
 var errReplaced = errors.New("replaced by a later connection")
 
 func newPeer(t *Transport, name string) *peer {
-	return &peer{
-		t: t, name: name, disconnectedAt: time.Now(), deliveryLock: make(chan struct{}, 1),
+	p := &peer{
+		t: t, name: name, knownSince: time.Now(), disconnectedAt: time.Now(), deliveryLock: make(chan struct{}, 1),
 		// The peer counts a call as ended when it gets the response or gives up, and this
 		// node only when the handler has returned. So allow more requests than calls.
 		requests: requestLimit{maxCount: int64(2 * t.config.MaxCalls), maxBytes: int64(t.config.MaxQueue)},
 	}
+	p.memory.budget, p.memory.member = &t.memory, &p.member
+	return p
 }
 
 // send sends a one-way message.

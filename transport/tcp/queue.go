@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/parley-go/parley/transport"
 )
 
-// maxControl is the extra room in a full queue, in bytes, for the frames of addControl.
+// maxControl is by how many bytes the frames of addControl may exceed the limit of a queue.
 const maxControl = 1 << 20
 
 // errConnClosed means that a connection was closed before it accepted a frame. The frame
@@ -18,34 +19,38 @@ var errConnClosed = errors.New("connection is closed")
 
 // A sendQueue holds the frames that wait to be written to one stream.
 type sendQueue struct {
-	limit     int // in bytes
+	limit     int // in bytes, for messages and requests
 	checksums bool
 	pool      *bufferPool
+	memory    *memoryAccount
+	reserved  atomic.Int64 // the part of memory that this queue holds
 
 	mu      sync.Mutex
 	buffers []queuedBuffer
 	queued  int    // size of buffers
 	writing int    // size of the buffer that the writer has taken and not yet written
+	control int    // the part of queued that addControl has added
 	added   uint64 // frames added by add
 	closed  bool
 	filled  sync.Cond // signalled when there is something to write, and by close
-	written sync.Cond // signalled when there is more room, and by close
 }
 
 // A queuedBuffer has whole frames.
 type queuedBuffer struct {
 	*buffer
-	size   int // the sum of frameSize
-	frames frameCounts
+	size     int // the sum of frameSize
+	control  int // the part of size that addControl has added
+	reserved int // in the memoryAccount
+	frames   frameCounts
 }
 
-func newSendQueue(limit int, checksums bool, pool *bufferPool) *sendQueue {
-	q := &sendQueue{limit: limit, checksums: checksums, pool: pool}
-	q.filled.L, q.written.L = &q.mu, &q.mu
+func newSendQueue(limit int, checksums bool, pool *bufferPool, memory *memoryAccount) *sendQueue {
+	q := &sendQueue{limit: limit, checksums: checksums, pool: pool, memory: memory}
+	q.filled.L = &q.mu
 	return q
 }
 
-// add adds a frame. It returns ErrOverflow if there is no room.
+// add adds a message or a request. It returns ErrOverflow if there is no room.
 func (q *sendQueue) add(h header, name string, body []byte) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -59,40 +64,50 @@ func (q *sendQueue) addLocked(h header, name string, body []byte) error {
 		return errConnClosed
 	}
 	if waiting := q.queued + q.writing; waiting+size > q.limit {
-		return fmt.Errorf("%w: %d bytes wait to be written", transport.ErrOverflow, waiting)
+		return fmt.Errorf("%w: %d bytes wait to be written, and MaxQueue is %d", transport.ErrOverflow, waiting, q.limit)
+	}
+	if !q.reserveRoom(size) {
+		return fmt.Errorf("%w: %s", transport.ErrOverflow, q.memory.describeLimit())
 	}
 	q.push(h, name, body)
 	q.added++
 	return nil
 }
 
-// addWhenRoom adds a frame as soon as there is room, and calls before just before that. It drops
-// the frame if the queue is closed.
-func (q *sendQueue) addWhenRoom(h header, body []byte, before func()) {
+// addResponse adds a response, unless the queue is closed. It returns false if the peer has used
+// its share of the memory. It never waits, because a response that waits holds memory, too.
+func (q *sendQueue) addResponse(h header, body []byte) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	for !q.closed && q.queued+q.writing > 0 && q.queued+q.writing+len(body) > q.limit {
-		q.written.Wait()
+	if q.closed {
+		return true
 	}
-	if !q.closed {
-		before()
-		q.push(h, "", body)
-	}
-}
-
-// addControl adds a frame with at most a short body. The reader of a stream uses it. The reader must
-// not wait for room, because two nodes whose readers wait for each other would wait for
-// ever. addControl returns false if even the extra room of maxControl is full, because the
-// peer does not read.
-func (q *sendQueue) addControl(h header, body []byte) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if q.queued+q.writing > q.limit+maxControl {
+	if !q.reserveRoom(frameSize(h, "", body)) {
 		return false
 	}
-	if !q.closed {
-		q.push(h, "", body)
+	q.push(h, "", body)
+	return true
+}
+
+// addControl adds a ping, a refusal or another short frame, also if the peer has used its share of
+// the memory. It returns false if too many of them wait, because the peer does not read.
+func (q *sendQueue) addControl(h header, body []byte) bool {
+	size := frameSize(h, "", body)
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.closed {
+		return true
 	}
+	if q.control > maxWrite && (q.control > q.limit+maxControl || q.memory.free() < 0) {
+		return false
+	}
+	if !q.reserveRoom(size) {
+		q.memory.add(maxWrite)
+		q.addBuffer(maxWrite, maxWrite)
+	}
+	q.push(h, "", body)
+	q.buffers[len(q.buffers)-1].control += size
+	q.control += size
 	return true
 }
 
@@ -102,19 +117,50 @@ func frameSize(h header, name string, body []byte) int {
 	return frameOverhead + len(name) + len(h.metadata) + len(body)
 }
 
-// push adds a frame. The caller holds mu.
+// reserveRoom makes sure that the last buffer has room for a frame. It returns false if that needs
+// more memory than the peer may hold. The first small buffer of a queue is not counted, so a peer
+// that reads gets its small frames whatever the others hold. The caller holds mu.
+func (q *sendQueue) reserveRoom(size int) bool {
+	n := len(q.buffers)
+	if n > 0 && len(q.buffers[n-1].bytes)+size <= cap(q.buffers[n-1].bytes) {
+		return true
+	}
+	capacity := maxWrite // for many small frames
+	if size > maxSmall {
+		capacity = bufferCapacity(size)
+	}
+	switch {
+	case n == 0 && capacity <= maxWrite:
+		q.addBuffer(capacity, 0)
+	case q.memory.reserve(capacity):
+		q.addBuffer(capacity, capacity)
+	default:
+		return false
+	}
+	return true
+}
+
+// addBuffer adds an empty buffer for which the caller has reserved memory. The caller holds mu.
+func (q *sendQueue) addBuffer(capacity, reserved int) {
+	q.buffers = append(q.buffers, queuedBuffer{buffer: q.pool.get(capacity), reserved: reserved})
+	if reserved > 0 {
+		q.reserved.Add(int64(reserved))
+	}
+}
+
+// freeBuffer gives back a buffer and its memory.
+func (q *sendQueue) freeBuffer(b queuedBuffer) {
+	q.pool.put(b.buffer)
+	if b.reserved > 0 {
+		q.reserved.Add(-int64(b.reserved))
+		q.memory.release(b.reserved)
+	}
+}
+
+// push adds a frame to the last buffer, which has room for it. The caller holds mu.
 func (q *sendQueue) push(h header, name string, body []byte) {
 	size := frameSize(h, name, body)
-	n := len(q.buffers)
-	if n == 0 || len(q.buffers[n-1].bytes)+size > cap(q.buffers[n-1].bytes) {
-		capacity := maxWrite // for many small frames
-		if size > maxSmall {
-			capacity = size
-		}
-		q.buffers = append(q.buffers, queuedBuffer{buffer: q.pool.get(capacity)})
-		n++
-	}
-	last := &q.buffers[n-1]
+	last := &q.buffers[len(q.buffers)-1]
 	last.bytes = appendFrame(last.bytes, h, name, body, q.checksums)
 	last.size += size
 	q.queued += size
@@ -143,6 +189,7 @@ func (q *sendQueue) take() (b queuedBuffer, ok bool) {
 	b = q.buffers[0]
 	q.buffers = slices.Delete(q.buffers, 0, 1)
 	q.queued -= b.size
+	q.control -= b.control
 	q.writing = b.size
 	return b, true
 }
@@ -152,8 +199,7 @@ func (q *sendQueue) wrote(b queuedBuffer) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.writing = 0
-	q.written.Broadcast()
-	q.pool.put(b.buffer)
+	q.freeBuffer(b)
 }
 
 // size returns how many bytes wait to be written.
@@ -181,7 +227,6 @@ func (q *sendQueue) close() {
 func (q *sendQueue) closeLocked() {
 	q.closed = true
 	q.filled.Broadcast()
-	q.written.Broadcast()
 }
 
 // closeAndDiscard closes the queue, empties it, and returns what was in it.
@@ -191,7 +236,8 @@ func (q *sendQueue) closeAndDiscard() (discarded frameCounts) {
 	q.closeLocked()
 	for _, b := range q.buffers {
 		discarded.addAll(b.frames)
+		q.freeBuffer(b)
 	}
-	q.buffers, q.queued = nil, 0
+	q.buffers, q.queued, q.control = nil, 0, 0
 	return discarded
 }

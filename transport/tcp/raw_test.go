@@ -50,7 +50,7 @@ func connectWithHello(t *testing.T, node *Transport, encoded []byte) *rawPeer {
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	p := &rawPeer{t: t, conn: conn}
-	p.frames = frameReader{source: conn, checksums: true, maxBody: largestMaxMessage, pool: &bufferPool{}, buffer: make([]byte, 64<<10)}
+	p.frames = frameReader{source: conn, checksums: true, maxBody: largestMaxMessage, pool: &bufferPool{}, memory: unlimitedMemory(), buffer: make([]byte, 64<<10)}
 	p.write(encoded)
 	p.hello, err = readHello(conn)
 	require.NoError(t, err)
@@ -64,7 +64,7 @@ func acceptRaw(t *testing.T, listener net.Listener) *rawPeer {
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	p := &rawPeer{t: t, conn: conn}
-	p.frames = frameReader{source: conn, checksums: true, maxBody: largestMaxMessage, pool: &bufferPool{}, buffer: make([]byte, 64<<10)}
+	p.frames = frameReader{source: conn, checksums: true, maxBody: largestMaxMessage, pool: &bufferPool{}, memory: unlimitedMemory(), buffer: make([]byte, 64<<10)}
 	p.hello, err = readHello(conn)
 	require.NoError(t, err)
 	p.write(appendHello(nil, &hello{name: "peer", keepAlive: time.Hour}))
@@ -367,26 +367,6 @@ func TestPeerSendsWhileTheNodeCloses(t *testing.T) {
 	p.waitUntilClosed()
 	p.conn.Close()
 	<-closed
-}
-
-// Responses that the peer does not read are not collected in memory. Their handlers wait.
-func TestPeerThatDoesNotReadResponses(t *testing.T) {
-	const calls, size = 64, 32 << 10
-	node := listenPlain(t, "node", Config{MaxMessage: size, MaxQueue: size + 64<<10, MaxCalls: calls})
-	var finished atomic.Int64
-	node.Serve("big", func(context.Context, string, []byte) ([]byte, error) {
-		finished.Add(1)
-		return make([]byte, size), nil
-	})
-	p := connectRaw(t, node, validHello())
-	for slot := range uint64(calls) {
-		p.request(1, slot, "big", nil)
-	}
-	poll(t, "all handlers have run", func() bool { return finished.Load() == calls })
-	require.LessOrEqual(t, node.Stats().Peers[0].Queued, size+64<<10)
-	for range calls { // all responses arrive when the peer reads again
-		require.Len(t, p.next().body, size)
-	}
 }
 
 // A node refuses requests over its limits at once.

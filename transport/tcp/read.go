@@ -15,10 +15,12 @@ type frameReader struct {
 	checksums bool
 	maxBody   int // larger bodies are discarded
 	pool      *bufferPool
+	memory    *memoryAccount
 
 	buffer     []byte // at least maxHeader long
 	start, end int    // the part of buffer that was read and not yet decoded
 	frame      incomingFrame
+	reserved   int // in memory, for the body of frame
 }
 
 // An incomingFrame is a frame as a frameReader returns it.
@@ -26,6 +28,8 @@ type incomingFrame struct {
 	frame
 	// tooLarge means that the body was over the limit and has been discarded.
 	tooLarge bool
+	// noRoom means that the body has been discarded, because the peer holds too much memory.
+	noRoom bool
 	// ownBuffer is the buffer that has only this body. If it is nil, the body is part of the
 	// buffer of the frameReader.
 	ownBuffer *buffer
@@ -41,6 +45,7 @@ func (r *frameReader) hasFrame() bool {
 
 // next returns the next frame. The next call overwrites it.
 func (r *frameReader) next() (*incomingFrame, error) {
+	r.releaseFrame()
 	for {
 		b := r.buffer[r.start:r.end]
 		if len(b) >= lengthSize {
@@ -61,6 +66,14 @@ func (r *frameReader) next() (*incomingFrame, error) {
 		if err := r.fill(); err != nil {
 			return nil, err
 		}
+	}
+}
+
+// releaseFrame stops counting the memory of the last frame.
+func (r *frameReader) releaseFrame() {
+	if r.reserved > 0 {
+		r.memory.release(r.reserved)
+		r.reserved = 0
 	}
 }
 
@@ -86,7 +99,7 @@ func (r *frameReader) fill() error {
 // decode decodes a frame that is whole in the buffer.
 func (r *frameReader) decode(b []byte) error {
 	f := &r.frame
-	f.tooLarge, f.ownBuffer = false, nil
+	f.tooLarge, f.noRoom, f.ownBuffer = false, false, nil
 	end := len(b) - r.trailerSize()
 	if r.checksums && crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) {
 		return errChecksum
@@ -109,7 +122,7 @@ func (r *frameReader) decode(b []byte) error {
 // the source straight into a buffer of its own.
 func (r *frameReader) readLarge(start []byte, size int) error {
 	f := &r.frame
-	f.tooLarge, f.ownBuffer = false, nil
+	f.tooLarge, f.noRoom, f.ownBuffer = false, false, nil
 	if err := f.parse(start[lengthSize:]); err != nil {
 		return err
 	}
@@ -120,6 +133,12 @@ func (r *frameReader) readLarge(start []byte, size int) error {
 		return r.discard(start, size)
 	}
 	rest := size - headerSize // the body and the checksum
+	capacity := bufferCapacity(rest)
+	if !r.memory.reserve(capacity) {
+		f.body, f.noRoom = nil, true
+		return r.discard(start, size)
+	}
+	r.reserved = capacity
 	b := r.allocate(min(rest, firstAllocation))
 	b.bytes = append(b.bytes, f.body...)
 	for len(b.bytes) < rest {

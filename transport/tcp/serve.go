@@ -32,10 +32,11 @@ type request struct {
 	buffer    []byte  // has name, and body if ownBuffer is nil
 	ownBuffer *buffer // nil or a buffer that has only the body
 	size      int     // of metadata and body, in bytes
+	memory    int     // what it counts in the memoryAccount
 	next      *request
-	// tooLarge means that the body was over the limit and has been discarded.
-	tooLarge bool
-	counted  bool // against the requestLimit
+	counted   bool   // against the requestLimit and the memoryAccount
+	dropped   int    // the size of the response, if the peer had no room for it
+	refusal   []byte // names the limit that the request is over
 }
 
 // newRequest copies a request out of the read buffer.
@@ -51,7 +52,7 @@ func (c *conn) newRequest(f *incomingFrame) (*request, error) {
 	if !ok {
 		r = &request{}
 	}
-	r.conn, r.id, r.ownBuffer, r.tooLarge = c, f.id, f.ownBuffer, f.tooLarge
+	r.conn, r.id, r.ownBuffer = c, f.id, f.ownBuffer
 	r.metadata, r.size = metadata, len(f.metadata)+len(f.body)
 	r.buffer = append(r.buffer[:0], f.name...)
 	r.body = f.body
@@ -60,6 +61,10 @@ func (c *conn) newRequest(f *incomingFrame) (*request, error) {
 		r.body = r.buffer[len(f.name):]
 	}
 	r.name = r.buffer[:len(f.name):len(f.name)]
+	r.memory = requestOverhead + r.size
+	if f.ownBuffer != nil {
+		r.memory = requestOverhead + len(f.metadata) + cap(f.ownBuffer.bytes)
+	}
 	r.ctx = &requestContext{}
 	if f.timeout > 0 {
 		r.ctx.deadline = time.Now().Add(time.Duration(min(f.timeout, maxTimeout)))
@@ -95,17 +100,16 @@ func (r *request) Reply(response []byte, err error) {
 		t := r.conn.t
 		s, response = encodeError(service.RemoteError(t.name, string(r.name), err), r.conn.version, t.config.MaxMessage)
 	}
-	if len(response) > r.conn.t.config.MaxMessage {
-		s, response = statusTooLarge, nil
+	if limit := r.conn.t.config.MaxMessage; len(response) > limit {
+		s, response = statusTooLarge, describeLargeResponse(limit)
 	}
 	// After the deadline the caller gets the error of its own context, so drop the result
 	// of the handler. A node that closes does not respond.
 	if r.ctx.end(context.Canceled) || r.conn.t.closed() {
 		return
 	}
-	// The request counts while it waits for room, but not once the caller can have the response
-	// and make its next call.
-	r.conn.streamFor(len(response)).queue.addWhenRoom(header{kind: kindResponse, id: r.id, status: s}, response, r.release)
+	r.release() // before the caller can have the response and make its next call
+	r.queueResponse(s, response)
 }
 
 // release stops counting the request against the limit. Only the first call has an effect.
@@ -114,6 +118,7 @@ func (r *request) release() {
 		r.counted = false
 		r.conn.requests.limit.count.Add(-1)
 		r.conn.requests.limit.bytes.Add(-int64(r.size))
+		r.conn.peer.memory.release(r.memory)
 	}
 }
 
@@ -128,9 +133,22 @@ type requestLimit struct {
 	count, bytes       atomic.Int64
 }
 
-// full reports whether another request of n bytes is too much.
-func (l *requestLimit) full(n int) bool {
-	return l.count.Load() >= l.maxCount || l.bytes.Load()+int64(n) > l.maxBytes
+// admit counts a request against the limits of its peer. If it is over one, admit returns a text
+// that names the limit.
+func (r *request) admit() (refusal []byte) {
+	l, memory := r.conn.requests.limit, &r.conn.peer.memory
+	switch {
+	case l.count.Load() >= l.maxCount:
+		return fmt.Appendf(nil, "the node handles %d requests of this one, twice its MaxCalls", l.maxCount)
+	case l.bytes.Load()+int64(r.size) > l.maxBytes:
+		return fmt.Appendf(nil, "the node handles requests of this one that fill its MaxQueue (%d)", l.maxBytes)
+	case !memory.reserve(r.memory):
+		return r.conn.describeRefusedRequest()
+	}
+	r.counted = true
+	l.count.Add(1)
+	l.bytes.Add(int64(r.size))
+	return nil
 }
 
 // A requestQueue has the requests of one connection and the workers that run their
@@ -167,15 +185,18 @@ func (c *conn) queueRequests(requests []*request) error {
 	var abandoned []*requestContext
 	q.mu.Lock()
 	for _, r := range requests {
-		switch {
-		case q.closed:
-		case r.tooLarge || q.limit.full(r.size):
+		if q.closed {
+			break
+		}
+		r.refusal = r.admit()
+		if r.refusal != nil {
 			requests[refused] = r
 			refused++
-		default:
-			if before := q.add(r); before != nil {
-				abandoned = append(abandoned, before)
-			}
+			continue
+		}
+		before := q.add(r)
+		if before != nil {
+			abandoned = append(abandoned, before)
 		}
 	}
 	wake, w := q.nextWorker()
@@ -185,30 +206,15 @@ func (c *conn) queueRequests(requests []*request) error {
 		ctx.end(context.Canceled)
 	}
 	for _, r := range requests[:refused] {
-		s := statusTooLarge
-		if !r.tooLarge {
-			s = statusOverflow
-			c.peer.count.overflows.Add(1)
-		}
-		c.small.sendControl(header{kind: kindResponse, id: r.id, status: s})
+		c.refuseOverflow(r.id, statusOverflow, r.refusal)
 		c.t.freeRequest(r)
 	}
 	return nil
 }
 
-// refuse answers a request with a short error. It never waits.
-func (c *conn) refuse(id uint64, s status, body []byte) {
-	if !c.small.queue.addControl(header{kind: kindResponse, id: id, status: s}, body) {
-		c.fail(errNotReading)
-	}
-}
-
 // add queues a request. If an earlier request had the same slot and still runs, its caller
 // has given up, and add returns its context. The caller holds mu.
 func (q *requestQueue) add(r *request) (abandoned *requestContext) {
-	r.counted = true
-	q.limit.count.Add(1)
-	q.limit.bytes.Add(int64(r.size))
 	slot := int(r.id & slotMask)
 	if slot >= len(q.slots) {
 		grown := make([]*request, max(slot+1, 2*len(q.slots), 16))
@@ -266,9 +272,7 @@ func (c *conn) runWorker() {
 		}
 	}()
 	for r = c.nextRequest(w, nil); r != nil; r = c.nextRequest(w, r) {
-		if !r.ctx.ended() {
-			service.Answer(r.handlerContext(), &c.t.services, r.name, c.peer.name, r.body, r)
-		}
+		c.answer(r)
 	}
 }
 

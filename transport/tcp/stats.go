@@ -10,6 +10,8 @@ type Stats struct {
 	// Accepted counts TCP connections that were accepted. Refused counts those of them that
 	// were closed during the handshake.
 	Accepted, Refused uint64
+	// Memory is the number of bytes that count against Config.MaxMemory now.
+	Memory int64
 	// Peers has one entry for each node that this node has talked to, sorted by name. To
 	// make room for others, peers without a connection are removed, with their counters.
 	Peers []PeerStats

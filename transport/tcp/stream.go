@@ -32,7 +32,7 @@ type stream struct {
 
 func newStream(c *conn) *stream {
 	return &stream{
-		conn: c, queue: newSendQueue(c.t.config.MaxQueue, c.t.config.TLS == nil, &c.t.buffers),
+		conn: c, queue: newSendQueue(c.t.config.MaxQueue, c.t.config.TLS == nil, &c.t.buffers, &c.peer.memory),
 		readerDone: make(chan struct{}), writerDone: make(chan struct{}),
 	}
 }
@@ -65,6 +65,7 @@ func (s *stream) write() {
 			s.writing.Store(false)
 			s.writes.Add(1)
 			if err != nil {
+				s.queue.wrote(b)
 				s.conn.peer.count.dropped.Add(b.frames.messages)
 				s.conn.fail(fmt.Errorf("write: %w", readableError(err)))
 				return

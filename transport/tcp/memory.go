@@ -1,0 +1,75 @@
+package tcp
+
+import (
+	"fmt"
+	"sync/atomic"
+)
+
+const (
+	// guaranteedMemory is what each peer may hold, whatever the others hold. It does not count
+	// against Config.MaxMemory, so peers with little traffic never touch the shared counter.
+	guaranteedMemory = 64 << 10
+	// requestOverhead is what a request counts besides its bytes, for the goroutine of its handler.
+	requestOverhead = 4 << 10
+)
+
+// A memoryBudget counts the bytes that a node holds for all of its peers.
+type memoryBudget struct {
+	limit int64 // Config.MaxMemory
+	used  atomic.Int64
+}
+
+// A memoryAccount counts the bytes that a node holds for one peer: queued frames, large frames
+// that it is reading, and requests whose handlers have not returned.
+//
+// A peer may hold as much as is still free. One slow peer thus gets half of the budget, and
+// several still leave room for a peer that holds little. This is the dynamic threshold of
+// Choudhury and Hahne for the shared buffer of a switch.
+type memoryAccount struct {
+	budget *memoryBudget
+	used   atomic.Int64
+	member *atomic.Bool // see peer.member
+}
+
+// free returns how much of the budget is left for this peer. A quarter is only for members.
+func (a *memoryAccount) free() int64 {
+	limit := a.budget.limit
+	if !a.member.Load() {
+		limit -= limit / 4
+	}
+	return limit - a.budget.used.Load()
+}
+
+// fits reports whether the peer may hold n more bytes.
+func (a *memoryAccount) fits(n int64) bool {
+	used := a.used.Load() + n
+	return used <= guaranteedMemory || used <= a.free()
+}
+
+// reserve counts n more bytes if they fit. It adds them first, so that concurrent calls cannot
+// all take the same room.
+func (a *memoryAccount) reserve(n int) bool {
+	used := a.add(n)
+	if used <= guaranteedMemory || used <= a.free()+int64(n) {
+		return true
+	}
+	a.release(n)
+	return false
+}
+
+func (a *memoryAccount) release(n int) { a.add(-n) }
+
+// add counts n more bytes without a check, and returns what the peer holds then.
+func (a *memoryAccount) add(n int) int64 {
+	after := a.used.Add(int64(n))
+	before := after - int64(n)
+	if shared := max(after, guaranteedMemory) - max(before, guaranteedMemory); shared != 0 {
+		a.budget.used.Add(shared)
+	}
+	return after
+}
+
+// describeLimit says why something does not fit.
+func (a *memoryAccount) describeLimit() string {
+	return fmt.Sprintf("the peer holds %d bytes, its share of MaxMemory (%d)", a.used.Load(), a.budget.limit)
+}

@@ -1,0 +1,67 @@
+package tcp
+
+import (
+	"fmt"
+
+	"github.com/parley-go/parley/transport"
+)
+
+// allows reports whether Config.Allow permits a request or a message, and counts a refusal.
+func (r *streamReader) allows(f *incomingFrame) bool {
+	t, p := r.conn.t, r.conn.peer
+	if t.config.Allow == nil || p.name == t.name {
+		return true
+	}
+	if r.service != string(f.name) {
+		r.service = string(f.name)
+	}
+	if t.config.Allow(p.name, r.service, f.kind != kindRequest) {
+		return true
+	}
+	p.count.denied.Add(1)
+	return false
+}
+
+// deny answers a request that Config.Allow has refused.
+func (r *streamReader) deny(f *incomingFrame) {
+	c := r.conn
+	c.t.buffers.put(f.ownBuffer)
+	denied := &transport.RemoteError{Code: transport.ErrDenied, Message: fmt.Sprintf("permission denied for node %q", c.peer.name)}
+	s, body := encodeError(denied, c.version, c.t.config.MaxMessage)
+	c.refuse(f.id, s, body)
+}
+
+// refuseDiscarded answers a request whose body the reader has discarded.
+func (r *streamReader) refuseDiscarded(f *incomingFrame) {
+	if f.noRoom {
+		r.conn.refuseOverflow(f.id, statusOverflow, r.conn.describeRefusedRequest())
+		return
+	}
+	text := fmt.Appendf(nil, "the request is over the node's MaxMessage (%d), and was not handled", r.frames.maxBody)
+	r.conn.refuse(f.id, statusTooLarge, text)
+}
+
+// refuseOverflow is refuse for a request that is over a limit of its peer.
+func (c *conn) refuseOverflow(id uint64, s status, text []byte) {
+	c.peer.count.overflows.Add(1)
+	c.refuse(id, s, text)
+}
+
+// refuse answers a request with a short error. It never waits.
+func (c *conn) refuse(id uint64, s status, body []byte) {
+	if !c.small.queue.addControl(header{kind: kindResponse, id: id, status: s}, body) {
+		c.fail(errNotReading)
+	}
+}
+
+func (c *conn) describeRefusedRequest() []byte {
+	return fmt.Appendf(nil, "the caller has used its share of the node's MaxMemory (%d)", c.t.config.MaxMemory)
+}
+
+func (c *conn) describeDroppedResponse() []byte {
+	return fmt.Appendf(nil, "the handler has run, but node %q has no room for the response in its MaxMemory (%d)", c.t.name, c.t.config.MaxMemory)
+}
+
+func describeLargeResponse(limit int) []byte {
+	return fmt.Appendf(nil, "the handler has run, but its response is over MaxMessage (%d)", limit)
+}

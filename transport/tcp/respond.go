@@ -1,0 +1,75 @@
+package tcp
+
+import "github.com/parley-go/parley/internal/service"
+
+// The size of a response is unknown until its handler returns, and then it is too late to refuse
+// the request. So a node stops starting handlers well before a peer has used its share of the
+// memory, and drops a response only if the handlers that were running need more than the rest.
+
+// A droppedResponse describes a response for which there was no room.
+type droppedResponse struct {
+	service string
+	size    int64
+}
+
+// answer runs the handler of a request, unless its caller has given up or has no room.
+func (c *conn) answer(r *request) {
+	if r.ctx.ended() {
+		return
+	}
+	if !c.expectsRoom(r.name) {
+		r.release()
+		c.refuseOverflow(r.id, statusOverflow, c.describeRefusedRequest())
+		return
+	}
+	service.Answer(r.handlerContext(), &c.t.services, r.name, c.peer.name, r.body, r)
+	if r.dropped > 0 { // only now, because this can wait, and the response is garbage by now
+		c.lastDropped.Store(&droppedResponse{service: string(r.name), size: int64(r.dropped)})
+		c.refuseOverflow(r.id, statusResponseDropped, c.describeDroppedResponse())
+	}
+}
+
+// expectsRoom reports whether a response of a service is likely to fit. It is not if as many
+// responses again as the peer has left unread would not fit, or if the last dropped response was
+// of this service and would be dropped again.
+func (c *conn) expectsRoom(service []byte) bool {
+	unread := c.replying.Load() + c.small.queue.reserved.Load() + c.large.queue.reserved.Load()
+	if unread > 0 && !c.peer.memory.fits(unread) {
+		return false
+	}
+	last := c.lastDropped.Load()
+	if last == nil {
+		return true
+	}
+	if c.peer.memory.fits(3 * last.size) { // the handler's bytes, and a buffer of up to twice their size
+		c.lastDropped.Store(nil)
+		return true
+	}
+	return last.service != string(service)
+}
+
+// queueResponse queues the response to a request, or drops it. It never waits for the peer.
+func (r *request) queueResponse(s status, response []byte) {
+	c, size := r.conn, len(response)
+	h := header{kind: kindResponse, id: r.id, status: s}
+	if size <= requestOverhead {
+		queued := c.small.queue.addResponse(h, response)
+		if !queued {
+			c.refuseOverflow(r.id, statusResponseDropped, c.describeDroppedResponse())
+		}
+		return
+	}
+	// Count the handler's bytes until they are copied. Else any number of handlers could wait for
+	// the lock of the queue, each with its response.
+	if !c.peer.memory.reserve(size) {
+		r.dropped = size
+		return
+	}
+	c.replying.Add(int64(size))
+	queued := c.streamFor(size).queue.addResponse(h, response)
+	c.replying.Add(-int64(size))
+	c.peer.memory.release(size)
+	if !queued {
+		r.dropped = size
+	}
+}
