@@ -1,5 +1,7 @@
 package core
 
+import "slices"
+
 // SignedBy reports whether the votes are valid, of different members, and at least need.
 func SignedBy(v Verifier, need int, s Statement, votes []Vote) bool {
 	if len(votes) < need {
@@ -79,6 +81,18 @@ func (c *Core) validProposal(m *Message) bool {
 	case highest > 0:
 		return c.provesPrepared(m, highest)
 	default:
-		return m.Batch.Author == m.From && c.host.Valid(m.Batch.Data)
+		return m.Batch.Author == m.From
 	}
+}
+
+// validData checks the data of a valid proposal, unless a quorum has accepted it in an earlier view.
+func (c *Core) validData(m *Message) bool {
+	prepared := slices.ContainsFunc(m.Changes, func(change Signed) bool { return change.Prepared > 0 })
+	return prepared || m.Number <= EmptyBatches || c.host.Valid(m.Batch.Data)
+}
+
+// mayAccept also allows data that this node finds invalid, if f+1 members have voted for it. Then
+// an honest member has found it valid, as happens while the members get new lists of clients.
+func (c *Core) mayAccept(proposal *Message) bool {
+	return !c.invalid[proposal.From] || len(c.voters(Prepare, proposal)) > Faulty(c.config.Members)
 }

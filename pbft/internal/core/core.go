@@ -26,11 +26,12 @@ type Host interface {
 	Verifier
 	// Sign signs with the key of this node. Equal statements get equal signatures.
 	Sign(s Statement) Signature
-	// Oldest identifies the oldest waiting request. It returns 0 if none waits.
+	// Oldest identifies the oldest waiting requests, which fit into one batch. It returns the
+	// same number until all of them are decided, and 0 if no request waits.
 	Oldest() uint64
 	// NextBatch returns the data of a new batch, which begins with the oldest request.
 	NextBatch() []byte
-	// Valid reports whether the data of a batch may be decided.
+	// Valid reports whether the data of a batch may be decided. Honest nodes may differ in this.
 	Valid(data []byte) bool
 }
 
@@ -62,7 +63,7 @@ type Output struct {
 	Send []Envelope
 	// Decision is applied before the next call. It may be saved with the next records.
 	Decision *Message
-	Forward  bool  // send the oldest waiting request to all members
+	Forward  bool  // send the oldest waiting requests to all members
 	Rejected []int // the sender of each message that no honest member sends
 }
 
@@ -80,8 +81,8 @@ type Core struct {
 	reported  []int  // the members that have answered the Probe
 	highest   uint64 // the highest decision that they have proved
 
-	oldest uint64 // the request for which the timer runs
-	age    int    // ticks since it became the oldest, or since the primary changed
+	oldest uint64 // the requests for which the timer runs
+	age    int    // ticks since they became the oldest, or since the primary changed
 }
 
 // A round is the state of the agreement on one batch.
@@ -91,9 +92,13 @@ type round struct {
 	prepared      Certificate
 	preparedBatch *Batch
 	// latest has, by kind and sender, the checked message with the highest view.
-	latest  [ViewChange + 1][MaxMembers]*Message
-	elapsed int // ticks for which the timer of this view has run
-	ticks   int // all ticks in this view
+	latest [ViewChange + 1][MaxMembers]*Message
+	// invalid says, by sender, that Host.Valid has refused the data of the latest proposal.
+	invalid      [MaxMembers]bool
+	invalidTicks int    // for which the proposal of this view has been invalid and unconfirmed
+	invalidViews uint64 // that the node has left for that reason
+	elapsed      int    // ticks for which the timer of this view has run
+	ticks        int    // all ticks in this view
 }
 
 // New returns a node that continues after a decision, with the records that it has saved.
@@ -165,8 +170,12 @@ func (c *Core) receiveVote(m *Message) {
 	if m.Kind == Prepare && c.preparedBatch != nil && m.View <= c.prepared.View {
 		return // saves the check of a signature
 	}
-	if c.isNew(m) && c.check(m, c.validVote(m)) {
-		c.keep(m)
+	if !c.isNew(m) || !c.check(m, c.validVote(m)) {
+		return
+	}
+	c.keep(m)
+	if m.Kind == Propose {
+		c.invalid[m.From] = !c.check(m, c.validData(m))
 	}
 }
 
@@ -252,7 +261,8 @@ func (c *Core) applyRecord(r *Message) {
 
 func (c *Core) enterView(view uint64) {
 	if view > c.view {
-		c.view, c.accepted, c.elapsed, c.ticks = view, nil, 0, 0
+		c.view, c.accepted = view, nil
+		c.elapsed, c.ticks, c.invalidTicks = 0, 0, 0
 	}
 }
 

@@ -44,7 +44,7 @@ func (c *Core) justify(m *Message) bool {
 // prepare votes for the first proposal of this view or a later one.
 func (c *Core) prepare() {
 	for _, m := range c.received(Propose) {
-		if m != nil && (m.View > c.view || m.View == c.view && c.accepted == nil) {
+		if m != nil && (m.View > c.view || m.View == c.view && c.accepted == nil) && c.mayAccept(m) {
 			c.save(m)
 			c.broadcast(Prepare)
 		}
@@ -87,12 +87,7 @@ func (c *Core) decide(batch *Batch, certificate Certificate) {
 
 // certificate returns the votes of a quorum for a proposal, if the node has them.
 func (c *Core) certificate(kind Kind, proposal *Message) (Certificate, bool) {
-	voters := make([]*Message, 0, MaxMembers)
-	for _, m := range c.received(kind) {
-		if m != nil && m.View == proposal.View && m.Digest == proposal.Digest {
-			voters = append(voters, m)
-		}
-	}
+	voters := c.voters(kind, proposal)
 	if len(voters) < c.quorum {
 		return Certificate{}, false
 	}
@@ -101,6 +96,16 @@ func (c *Core) certificate(kind Kind, proposal *Message) (Certificate, bool) {
 		votes[i] = voters[i].Vote
 	}
 	return Certificate{proposal.View, proposal.Digest, votes}, true
+}
+
+func (c *Core) voters(kind Kind, proposal *Message) []*Message {
+	voters := make([]*Message, 0, MaxMembers)
+	for _, m := range c.received(kind) {
+		if m != nil && m.View == proposal.View && m.Digest == proposal.Digest {
+			voters = append(voters, m)
+		}
+	}
+	return voters
 }
 
 // received returns the latest message of each member, or nil in its place.

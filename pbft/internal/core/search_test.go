@@ -4,6 +4,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -158,6 +159,32 @@ func TestPrimaryThatPassesOverARequestIsReplaced(t *testing.T) {
 		}
 		return w
 	}))
+}
+
+// Some nodes have withdrawn the key of request 77, and the others want it decided. One node may be
+// down. The request may be decided only if f+1 nodes find it valid, and must not hold up another.
+func TestWithdrawnKeyHoldsUpNoOtherRequest(t *testing.T) {
+	for _, members := range []int{4, 7} {
+		require.Empty(t, search(t, 80, []int{1 << members, members + 1}, func(c []int) *world {
+			w, accepting := runningWorld(members), 0
+			w.nodes = slices.DeleteFunc(w.nodes, func(n *node) bool { return n.id == c[1] })
+			for _, n := range w.nodes {
+				n.config.Timeout = 10
+				if n.in(c[0]) {
+					n.ignores, n.refuses = 77, 77
+				} else {
+					accepting++
+				}
+				n.submit(77)
+				n.submit(99)
+			}
+			w.expectProgress(99, 45)
+			if w.nodes[0].applied(77) && accepting <= Faulty(members) {
+				w.fail("only %d nodes have found the decided request valid", accepting)
+			}
+			return w
+		}))
+	}
 }
 
 // The group stops at a batch that one node may have missed with all before it, and that only some

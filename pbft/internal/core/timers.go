@@ -10,13 +10,16 @@ const (
 
 // Tick advances the timers.
 func (c *Core) Tick() {
-	pause := c.config.Timeout / 2 << min(c.view, maxRepeatDoublings)
+	pause := c.config.Timeout / 2 << min(c.view-c.invalidViews, maxRepeatDoublings)
 	if c.watchOldest(); c.oldest != 0 {
 		c.age++
 		c.out.Forward = c.age%pause == 0
 	}
 	if c.viewHasBegun() {
 		c.elapsed++
+	}
+	if c.hasInvalidProposal() {
+		c.invalidTicks++
 	}
 	if c.ticks++; c.ticks%pause == 0 || c.firstVote == 0 {
 		c.repeat()
@@ -61,16 +64,28 @@ func (c *Core) viewReachedBy(count int) uint64 {
 // While a request is overdue, the node leaves view 0 of every batch at once. So a primary cannot
 // stay by deciding other requests. In later views the node accepts a batch without its request,
 // because the overdue requests of different nodes may not fit into one batch.
+//
+// After an invalid proposal, the node waits only as long as the votes take that could confirm it.
+// Such a view does not show that the time-out is too short, so it does not double it.
 func (c *Core) changeView() {
 	view := c.viewReachedBy(Faulty(c.config.Members) + 1)
 	overdue := c.view == 0 && c.age >= c.config.Timeout
-	if overdue || c.elapsed >= c.config.Timeout<<min(c.view, maxTimeoutDoublings) {
+	invalid := c.hasInvalidProposal() && c.invalidTicks > c.config.Timeout/5
+	if invalid {
+		c.invalidViews++
+	}
+	if overdue || invalid || c.elapsed >= c.config.Timeout<<min(c.view-c.invalidViews, maxTimeoutDoublings) {
 		view = max(view, c.view+1)
 	}
 	if view > c.view {
 		c.save(unsigned(Statement{Kind: ViewChange, Number: c.number(), View: view}))
 		c.broadcast(ViewChange)
 	}
+}
+
+func (c *Core) hasInvalidProposal() bool {
+	m := c.latest[Propose][c.Primary()]
+	return m != nil && m.View == c.view && c.accepted == nil && !c.mayAccept(m)
 }
 
 // repeat sends again what may have been lost.

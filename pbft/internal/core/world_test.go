@@ -36,6 +36,7 @@ type node struct {
 	place, id int
 	liar      bool
 	ignores   byte // a request that the node never accepts
+	refuses   byte // a request that the node finds invalid in a proposal
 	waiting   []byte
 	disk      []*Message
 	decisions []*Message
@@ -57,8 +58,9 @@ func signature(from int, s Statement) (sig Signature) {
 
 func (n *node) Sign(s Statement) Signature      { return signature(n.id, s) }
 func (n *node) Verify(s Statement, v Vote) bool { return v.Signature == signature(v.From, s) }
-func (n *node) Valid(data []byte) bool          { return len(data) <= 1 }
-func (n *node) NextBatch() []byte               { return slices.Clone(n.waiting[:min(1, len(n.waiting))]) }
+func (n *node) Valid(data []byte) bool { return len(data) <= 1 && !slices.Contains(data, n.refuses) }
+
+func (n *node) NextBatch() []byte { return slices.Clone(n.waiting[:min(1, len(n.waiting))]) }
 
 func (n *node) Oldest() uint64 {
 	if len(n.waiting) == 0 {
