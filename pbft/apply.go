@@ -45,6 +45,9 @@ func (n *Node) apply(decision *core.Message) error {
 		return ErrClosed // a query may have ended early, so the results must not be signed
 	}
 	n.totals.bytes += uint64(len(decision.Batch.Data))
+	if n.checkpointIsDue(decision, n.totals.bytes) {
+		n.endPeriod(decision.Number)
+	}
 	n.archive.add(decision)
 	n.count(&n.stats.Batches, 1)
 	n.count(&n.stats.Commands, len(commands))
@@ -78,13 +81,22 @@ func (n *Node) completeReplies(requests batch, sessions []*session, commands []r
 	}
 }
 
-func (n *Node) query(query []byte) result {
+// query survives a panic, because the query is in the log and would end every member at every
+// start. The result has a fixed text, because the value of the panic may differ between members.
+func (n *Node) query(query []byte) (r result) {
 	querier, ok := n.config.StateMachine.(raft.Querier)
 	if !ok {
 		return result{failed, []byte("the StateMachine is no raft.Querier")}
 	}
 	n.watch.begin("StateMachine.Query")
 	defer n.watch.end()
+	defer func() {
+		value := recover()
+		if value != nil {
+			n.queryPanic.set(fmt.Errorf("StateMachine.Query has panicked: %v", value))
+			r = result{failed, []byte("the StateMachine has panicked")}
+		}
+	}()
 	answer, err := querier.Query(n.ctx, bytes.Clone(query))
 	if err != nil {
 		return result{failed, []byte(err.Error())}

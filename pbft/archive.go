@@ -17,7 +17,10 @@ const (
 	fetchBytes = 512 << 10 // a response ends with the decision that exceeds this
 )
 
-const errNoCheckpoint = transport.Code("pbft: the member does not have this checkpoint")
+const (
+	errNoCheckpoint = transport.Code("pbft: the member does not have this checkpoint")
+	errStillWriting = transport.Code("pbft: the member is still writing this checkpoint")
+)
 
 // An archive has what a node offers to members that are behind. It is safe for concurrent use.
 type archive struct {
@@ -27,6 +30,7 @@ type archive struct {
 	decisions  []*core.Message // without gaps, up to the last one
 	bytes      int64           // of the decisions
 	votes      []core.Signed   // of this node, for its last checkpoints
+	writing    []uint64        // the checkpoints for which it has no vote yet
 }
 
 // decisionSize estimates the memory of a decision.
@@ -94,7 +98,22 @@ func (a *archive) encodedVote(number uint64) ([]byte, error) {
 			return encode(vote.Code), nil
 		}
 	}
+	if slices.Contains(a.writing, number) {
+		return nil, errStillWriting
+	}
 	return nil, errNoCheckpoint
+}
+
+// beginWriting tells peers to wait for the node's vote, until end is called.
+func (a *archive) beginWriting(number uint64) (end func()) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.writing = append(a.writing, number)
+	return func() {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		a.writing = slices.DeleteFunc(a.writing, func(other uint64) bool { return other == number })
+	}
 }
 
 // servedSnapshots keeps one snapshot open for each peer that transfers one, because a Storage

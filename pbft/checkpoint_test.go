@@ -1,7 +1,9 @@
 package pbft
 
 import (
+	"fmt"
 	"math"
+	"os"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -149,6 +151,74 @@ func TestSlowTransferEndsWhileTheGroupWorks(t *testing.T) {
 			time.Sleep(400 * time.Millisecond)
 		}
 		c.EqualValues(1, c.nodes["d"].Stats().Transfers)
+	})
+}
+
+func TestTransferUsesALongLink(t *testing.T) {
+	size, crashes := 12<<20, [][]string{nil}
+	if os.Getenv("SIM_SEEDS") != "" {
+		size, crashes = 64<<20, [][]string{nil, {"c"}}
+	}
+	for _, down := range crashes {
+		s := setup{checkpoints: 1, configure: func(_ string, config *Config) { config.StateMachine = newCounter() }}
+		s.network.Faults = sim.Faults{Delay: sim.Constant(40 * time.Millisecond), Bandwidth: 100e6}
+		simulate(t, s, func(c *cluster) {
+			c.propose(1, "x")
+			c.crash("d")
+			c.propose(2, "x")
+			c.propose(1, fmt.Sprint("pad ", size))
+			c.pass(time.Second)
+			c.crash(down...)
+			c.start("d")
+			var took time.Duration
+			for c.nodes["d"].Stats().Transfers == 0 {
+				if strings.Contains(c.nodes["d"].Status().Problem, "fetching") {
+					took += time.Millisecond
+				}
+				c.pass(time.Millisecond)
+			}
+			rate := float64(size>>20) / took.Seconds()
+			t.Logf("%.1f MiB/s from %d peers", rate, 3-len(down))
+			c.Greater(rate, 20.0)
+		})
+	}
+}
+
+// The startup request of d is decided while d fetches a snapshot. The group then writes so much that
+// d needs a second snapshot, which contains the request.
+func TestReadyWaitsForTheLastTransfer(t *testing.T) {
+	s := setup{configure: func(_ string, config *Config) { config.StateMachine, config.CheckpointBytes = newCounter(), 1000 }}
+	simulate(t, s, func(c *cluster) {
+		c.propose(1, fmt.Sprint("pad ", pieceSize))
+		c.propose(3, strings.Repeat("x", 1000))
+		for _, name := range c.names[:3] {
+			c.Link(name, "d").Set(sim.Faults{Bandwidth: 300_000})
+		}
+		c.replaceDisk("d")
+		for c.nodes["d"].Stats().Transfers < 3 {
+			c.False(c.nodes["d"].Status().Ready, "%+v", c.nodes["d"].Status())
+			c.propose(1, strings.Repeat("x", 1000))
+			c.pass(100 * time.Millisecond)
+		}
+		c.ready("d")
+	})
+}
+
+func TestLiarsCannotHoldANodeAtACheckpoint(t *testing.T) {
+	s := setup{configure: func(name string, config *Config) {
+		if name == "b" {
+			config.CheckpointBatches = 3 // no other member signs these
+		}
+	}}
+	simulate(t, s, func(c *cluster) {
+		for number := range uint64(20) {
+			c.nodes["a"].archive.beginWriting(number)
+		}
+		c.crash("d")
+		start := time.Now()
+		c.propose(9, "x")
+		c.Less(time.Since(start), time.Second)
+		c.Contains(c.nodes["b"].Status().Problem, "the same CheckpointBatches")
 	})
 }
 

@@ -25,7 +25,7 @@ type Config struct {
 	// StateMachine is the replicated state. To answer Client.Query, it must be a raft.Querier.
 	StateMachine raft.StateMachine
 
-	// Timeout is how long the oldest request may wait before the node asks for another
+	// Timeout is how long the oldest batch of requests may wait before the node asks for another
 	// primary. It doubles with each primary that fails on the same batch. Set it well above
 	// the time for two batches, each with three one-way delays, three syncs and Apply.
 	// Default 1 s; from 10 ms to 1 h.
@@ -33,6 +33,7 @@ type Config struct {
 	// CheckpointBatches and CheckpointBytes say after how many batches, and after how many
 	// bytes of batches, the members write a snapshot and shorten their logs. They must be the
 	// same on all members. A node keeps the batches of about two such periods in memory.
+	// The group stands still if a period is shorter than the time to write a snapshot.
 	// Defaults 4096 and 64 MiB.
 	CheckpointBatches, CheckpointBytes int
 }

@@ -34,9 +34,12 @@
 //     shows at the next checkpoint, not earlier. Remove the cause and restart the node: it builds
 //     its state anew from a checkpoint that f+1 members have signed, and from its log.
 //   - Every client and every member can propose any bytes. Refuse a bad command in its Result,
-//     because an error from Apply stops every node, also after a restart, until Apply is
+//     because an error or a panic in Apply stops every node, also after a restart, until Apply is
 //     corrected. Apply does not learn the sender. If rights differ, put a signature into the command.
-//   - It must be empty at Start. A raft.DurableStateMachine is refused.
+//   - A panic in Query becomes the error of that query. An answer that differs between members
+//     also fails the other requests of its batch. Start runs the queries in the log again.
+//   - Its state at Start must be the same on all members and at every Start, usually empty. A
+//     raft.DurableStateMachine is refused. A snapshot can have 16 GiB at most.
 //
 // # What to know
 //
@@ -46,8 +49,11 @@
 // backup or from a part of a damaged log, because it could vote twice. Give it an empty disk.
 // raft.Recover is not for this package.
 //
+// docs/pbft-operations.md says how to upgrade the state machine, withdraw a client's key, choose
+// the checkpoint period, and move to new members after the loss of a key or of too many disks.
+//
 // A primary chooses the order of commands, and it stays if it is just fast enough. So a faulty one
-// can slow the group down to one request for each [Config.Timeout]. Members become primary in the
+// can slow the group down to one batch for each [Config.Timeout]. Members become primary in the
 // order of their names, and k failed ones in a row cost 2^k-1 time-outs. So give members that can
 // fail together, such as those of one site, names that are far apart in that order.
 //

@@ -29,7 +29,7 @@ var (
 	errUnproved      = errors.New("pbft: a signature, a proof or a client's key is not valid in this node's Group")
 	errWrongSender   = errors.New("pbft: the sender has another position in its Group.Members")
 	errWrongPiece    = errors.New("pbft: a piece of a snapshot has the wrong hash")
-	errExpired       = errors.New("pbft: session expired, because more than 64 clients use its key")
+	errExpired       = errors.New("pbft: session expired, because more than 64 clients use its key, or the client was cut off for a checkpoint period")
 	errResultsDiffer = errors.New("pbft: the results of the members differ: Apply and Query must be deterministic")
 )
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log"
+	"slices"
 
 	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/raft"
@@ -73,6 +74,8 @@ func ExampleClient() {
 	}
 	check(node.Ready(ctx))
 	fmt.Println("ready:", node.Status().Ready, "forged messages:", node.Stats().Rejected)
+	isSilent := func(p pbft.PeerStatus) bool { return p.Silent != "" }
+	fmt.Println("a member is silent:", slices.ContainsFunc(node.Peers(), isSilent))
 
 	t, err := network.Join("shop")
 	check(err)
@@ -90,6 +93,7 @@ func ExampleClient() {
 	fmt.Println("ticket 2 is refused:", errors.Is(group.Verify(command, forged), pbft.ErrBadReceipt))
 	// Output:
 	// ready: true forged messages: 0
+	// a member is silent: false
 	// ticket 1 is proved: true
 	// ticket 2 is refused: true
 }

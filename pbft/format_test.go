@@ -19,8 +19,8 @@ import (
 
 var create = flag.Bool("create", false, "write the golden files that do not exist")
 
-func golden(t *testing.T, name string, content func() []byte) []byte {
-	path := filepath.Join("testdata", "release3", name)
+func golden(t *testing.T, release, name string, content func() []byte) []byte {
+	path := filepath.Join("testdata", release, name)
 	data, err := os.ReadFile(path)
 	if *create && errors.Is(err, fs.ErrNotExist) {
 		data = content()
@@ -56,7 +56,7 @@ func samples() map[string]sample {
 		"proof":           {(&proof{27, r.path, votes}).code, func() format { return new(proof).code }},
 		"manifest":        {m.code, func() format { return new(manifest).code }},
 		"checkpoint-vote": {(&core.Signed{Statement: m.statement(), Vote: votes[0]}).Code, func() format { return new(core.Signed).Code }},
-		"node-state":      {(&nodeState{28, totals{29, 30}, table}).code, func() format { return new(nodeState).code }},
+		"node-state":      {(&nodeState{1, 28, totals{29, 30}, table}).code, func() format { return new(nodeState).code }},
 		"history":         {(&history{[]core.Message{*message(core.Decision)}, m}).code, func() format { return new(history).code }},
 	}
 	for name, kind := range map[string]fetchKind{"decisions": fetchDecisions, "vote": fetchVote, "piece": fetchPiece} {
@@ -73,7 +73,7 @@ func samples() map[string]sample {
 
 func TestFormatsMatchTheGoldenFiles(t *testing.T) {
 	for name, s := range samples() {
-		data := golden(t, name+".bin", func() []byte { return encode(s.value) })
+		data := golden(t, "release3", name+".bin", func() []byte { return encode(s.value) })
 		require.Equal(t, data, encode(s.value), name)
 		decoded := s.empty()
 		require.NoError(t, decode(data, decoded), name)
@@ -84,6 +84,21 @@ func TestFormatsMatchTheGoldenFiles(t *testing.T) {
 		data[0]++
 		require.ErrorIs(t, decode(data, s.empty()), raft.ErrVersion, name)
 	}
+}
+
+func TestNodeStateOfVersion2MatchesTheGoldenFile(t *testing.T) {
+	kept := &session{1, announcement + 2, core.Digest{3}, reply{false, 5, 6, []result{{failed, []byte("error")}}, []core.Digest{{7}}}, core.Digest{8}}
+	old := &session{9, 10, core.Digest{11}, reply{false, 4, 12, []result{{succeeded, []byte("result")}}, []core.Digest{{13}}}, core.Digest{14}}
+	state := nodeState{2, 15, totals{16, 17}, sessionTable{{publicKey{18}, 19, []*session{old, kept}}}.withoutReplies(4)}
+	data := golden(t, "release4", "node-state.bin", func() []byte { return encodeVersion(2, state.code) })
+	require.Equal(t, data, encodeVersion(2, state.code))
+	require.NotContains(t, string(data), "result")
+	var decoded nodeState
+	require.NoError(t, decodeUpTo(snapshotVersion, data, decoded.code))
+	require.Equal(t, state, decoded)
+	require.ErrorIs(t, decode(data, new(nodeState).code), raft.ErrVersion, "as release 3 reads it")
+	data[0]++
+	require.ErrorIs(t, decodeUpTo(snapshotVersion, data, new(nodeState).code), raft.ErrVersion)
 }
 
 // storedNode is all that a node has saved, and a receipt of its group.
@@ -110,9 +125,12 @@ func recordNode(t *testing.T) (data []byte) {
 	return data
 }
 
-func TestStoredNodeAndReceiptOfRelease3(t *testing.T) {
+func TestStoredNodeAndReceiptOfRelease3(t *testing.T) { openStoredNode(t, "release3", 1) }
+func TestStoredNodeAndReceiptOfRelease4(t *testing.T) { openStoredNode(t, "release4", 2) }
+
+func openStoredNode(t *testing.T, release string, version uint8) {
 	var stored storedNode
-	require.NoError(t, json.Unmarshal(golden(t, "node.json", func() []byte { return recordNode(t) }), &stored))
+	require.NoError(t, json.Unmarshal(golden(t, release, "node.json", func() []byte { return recordNode(t) }), &stored))
 	require.NoError(t, groupOf(4).Verify([]byte("x"), stored.Receipt))
 
 	config := loneConfig(t)
@@ -127,6 +145,7 @@ func TestStoredNodeAndReceiptOfRelease3(t *testing.T) {
 	require.Equal(t, "xxxxx", config.StateMachine.(*text).String())
 	require.NotZero(t, n.Stats().Commands, "some come from the log")
 	require.True(t, n.core.Ready())
+	require.Equal(t, version, n.period.version)
 
 	stored.Entries[0].Data[0]++
 	_, err = Start(config)
@@ -138,7 +157,7 @@ func FuzzDecoders(f *testing.F) {
 	for _, s := range all {
 		f.Add(encode(s.value))
 	}
-	f.Add(encodeTrailer(all["manifest"].value))
+	f.Add(encodeTrailer(formatVersion, all["manifest"].value))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		for name, s := range all {
 			if first, second := s.empty(), s.empty(); decode(data, first) == nil {
@@ -146,7 +165,8 @@ func FuzzDecoders(f *testing.F) {
 				require.Equal(t, encode(first), encode(second), name)
 			}
 		}
-		readTrailer(bytes.NewReader(data), int64(len(data)), new(manifest).code)
+		readTrailer(bytes.NewReader(data), int64(len(data)), formatVersion, new(manifest).code)
+		decodeUpTo(snapshotVersion, data, new(nodeState).code)
 		new(recordLog).read(raft.State{Entries: []raft.Entry{{Index: 1, Data: data}}}, 6)
 	})
 }

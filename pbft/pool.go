@@ -36,6 +36,7 @@ type pool struct {
 	finished uint64
 	queue    []*waitingRequest // in the order of arrival
 	arrivals uint64
+	timed    uint64 // the timer of the core runs for the requests up to this arrival
 }
 
 func (p *pool) find(r *request) *waitingRequest {
@@ -57,8 +58,8 @@ func (p *pool) isAuthorized(r *request) bool {
 
 // add returns the entry on which to wait for the answer. forwarder is nil for a client's call.
 //
-// Each peer may forward one request beyond the limits. Otherwise a client could keep a request out
-// of the pool of an honest primary, and have the others replace it.
+// Each peer may forward one batch of requests beyond the limits. Otherwise a client could keep a
+// request out of the pool of an honest primary, and have the others replace it.
 func (p *pool) add(r *request, forwarder *peer) (*waitingRequest, error) {
 	if !p.isAuthorized(r) {
 		return nil, errUnauthorized
@@ -80,7 +81,7 @@ func (p *pool) add(r *request, forwarder *peer) (*waitingRequest, error) {
 		}
 	}
 	if count > maxSessions || size > maxWaitingBytes {
-		if forwarder == nil || slices.ContainsFunc(p.queue, func(other *waitingRequest) bool { return other.excessOf == forwarder }) {
+		if forwarder == nil || !p.excessFits(w, forwarder) {
 			return nil, errPoolFull
 		}
 		w.excessOf = forwarder
@@ -89,14 +90,23 @@ func (p *pool) add(r *request, forwarder *peer) (*waitingRequest, error) {
 	return w, nil
 }
 
+func (p *pool) excessFits(w *waitingRequest, forwarder *peer) bool {
+	excess := []*waitingRequest{w}
+	for _, other := range p.queue {
+		if other.excessOf == forwarder {
+			excess = append(excess, other)
+		}
+	}
+	return fitting(excess) == len(excess)
+}
+
 func (p *pool) tryAnswer(w *waitingRequest) bool {
 	state, s := p.sessions.lookup(w.request)
 	if state == fresh || state == applied && s.reply.number > p.finished {
 		return false
 	}
 	if state == expired {
-		s = &session{reply: reply{expired: true, number: p.finished}}
-		s.root = requestTree(w.request, &s.reply).root()
+		s = expiredSession(w.id, p.finished)
 	}
 	w.answer = s
 	close(w.done)
@@ -123,34 +133,48 @@ func (p *pool) finish(number uint64, sessions sessionTable) {
 	p.queue = slices.DeleteFunc(p.queue, p.tryAnswer)
 }
 
-// head returns the oldest request, or nil, and the number of requests.
-func (p *pool) head() (*waitingRequest, int) {
+func (p *pool) count() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.queue)
+}
+
+// firstBatch returns the oldest requests, as many as fit into a batch.
+func (p *pool) firstBatch() []*waitingRequest {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return slices.Clone(p.queue[:fitting(p.queue)])
+}
+
+// fitting returns how many of the first requests fit into a batch.
+func fitting(requests []*waitingRequest) int {
+	size := 0
+	for i, w := range requests {
+		size += w.size()
+		if size > core.MaxBatch || i == maxRequests {
+			return i
+		}
+	}
+	return len(requests)
+}
+
+// Oldest implements core.Host. It returns the arrival of the last of the timed requests.
+func (p *pool) Oldest() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if len(p.queue) == 0 {
-		return nil, 0
+		return 0
 	}
-	return p.queue[0], len(p.queue)
-}
-
-// Oldest implements core.Host.
-func (p *pool) Oldest() uint64 {
-	if w, _ := p.head(); w != nil {
-		return w.arrival
+	if p.queue[0].arrival > p.timed {
+		p.timed = p.queue[fitting(p.queue)-1].arrival
 	}
-	return 0
+	return p.timed
 }
 
 // NextBatch implements core.Host.
 func (p *pool) NextBatch() []byte {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	var b batch
-	size := 0
-	for _, w := range p.queue {
-		if size += w.size(); size > core.MaxBatch || len(b) == maxRequests {
-			break
-		}
+	for _, w := range p.firstBatch() {
 		b = append(b, *w.request)
 	}
 	return encode(b.code)

@@ -97,6 +97,8 @@ func (n *Node) restore() (core.Position, error) {
 		return core.Position{}, fmt.Errorf("restoring checkpoint %d: %w", s.number, err)
 	}
 	n.totals = own.totals
+	n.period = period{end: s.number, version: own.version}
+	n.startup.restored = s.number
 	n.archive.reset(s.manifest)
 	n.archive.addVote(n.vote(s.statement()))
 	n.pool.finish(s.number, own.sessions)

@@ -83,6 +83,47 @@ func (t *sessionTable) begin(r *request, number uint64) *session {
 	return s
 }
 
+// expiredSession returns a session whose reply says that the result of the request is not known.
+func expiredSession(id core.Digest, number uint64) *session {
+	s := &session{request: id, reply: reply{expired: true, number: number}}
+	s.root = requestTree(&request{id: id}, &s.reply).root()
+	return s
+}
+
+// withoutReplies returns a copy in which the replies up to a batch have expired. Their requests
+// still count as applied.
+func (t sessionTable) withoutReplies(upTo uint64) sessionTable {
+	table := slices.Clone(t)
+	for i := range table {
+		sessions := slices.Clone(table[i].sessions)
+		for j, s := range sessions {
+			if s.reply.number <= upTo && !s.reply.expired {
+				sessions[j] = expiredSession(s.request, s.reply.number)
+				sessions[j].id, sessions[j].seq = s.id, s.seq
+			}
+		}
+		table[i].sessions = sessions
+	}
+	return table
+}
+
+// announcedVersion returns the version of snapshots in the last startup request of a member, or 1.
+func (t sessionTable) announcedVersion(key publicKey) uint64 {
+	i, found := t.search(key)
+	if !found {
+		return 1
+	}
+	for _, s := range slices.Backward(t[i].sessions) {
+		switch {
+		case s.seq == 0:
+			return 1
+		case s.seq > announcement:
+			return s.seq - announcement
+		}
+	}
+	return 1
+}
+
 func (t *sessionTable) code(c *codec.Codec) {
 	for i := range codec.Len(c, (*[]keySessions)(t), len(c.Data)/len(publicKey{})) {
 		k := &(*t)[i]

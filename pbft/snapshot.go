@@ -30,12 +30,14 @@ type totals struct{ operations, bytes uint64 }
 
 // nodeState is the replicated state outside of the StateMachine.
 type nodeState struct {
-	author   int // of the last batch
+	version  uint8 // see snapshotVersion
+	author   int   // of the last batch
 	totals   totals
 	sessions sessionTable
 }
 
 func (s *nodeState) code(c *codec.Codec) {
+	s.version = c.Version
 	codec.Bounded(c, &s.author, core.MaxMembers-1)
 	codec.Int(c, &s.totals.operations)
 	codec.Int(c, &s.totals.bytes)
@@ -74,13 +76,13 @@ func (m *manifest) isProved(k *keyring) bool {
 	return core.SignedBy(k, k.witnesses(), m.statement(), m.votes) && m.decision.Proves(k, len(k.names), core.Commit, m.number)
 }
 
-func encodeTrailer(f format) []byte {
-	data := encode(f)
+func encodeTrailer(version uint8, f format) []byte {
+	data := encodeVersion(version, f)
 	return binary.LittleEndian.AppendUint64(data, uint64(len(data)))
 }
 
 // readTrailer decodes the part that ends at an offset, and returns where it begins.
-func readTrailer(r io.ReaderAt, end int64, f format) (begin int64, err error) {
+func readTrailer(r io.ReaderAt, end int64, newest uint8, f format) (begin int64, err error) {
 	if end -= lengthSize; end < 0 {
 		return 0, errMalformed
 	}
@@ -96,7 +98,7 @@ func readTrailer(r io.ReaderAt, end int64, f format) (begin int64, err error) {
 	if data, err = readAt(r, begin, int64(length)); err != nil {
 		return 0, err
 	}
-	return begin, decode(data, f)
+	return begin, decodeUpTo(newest, data, f)
 }
 
 func readAt(r io.ReaderAt, offset, size int64) ([]byte, error) {
@@ -117,7 +119,7 @@ func openSnapshot(storage raft.Storage) (*snapshot, error) {
 		return nil, err
 	}
 	s := &snapshot{reader: r}
-	size, err := readTrailer(r, r.Size(), s.code)
+	size, err := readTrailer(r, r.Size(), formatVersion, s.code)
 	if err == nil && size != s.size {
 		err = errMalformed
 	}
@@ -131,7 +133,7 @@ func openSnapshot(storage raft.Storage) (*snapshot, error) {
 func (s *snapshot) close() { _ = s.reader.Close() } // nothing was written
 
 func (s *snapshot) contents() (own nodeState, machine io.Reader, err error) {
-	size, err := readTrailer(s.reader, s.size, own.code)
+	size, err := readTrailer(s.reader, s.size, snapshotVersion, own.code)
 	return own, bufio.NewReaderSize(io.NewSectionReader(s.reader, 0, size), int(min(size, pieceSize))), err
 }
 

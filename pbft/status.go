@@ -21,7 +21,8 @@ type Status struct {
 	// its log. It is empty if all is well. The text is for people, and may change.
 	Problem string
 	// Warning says what needs attention even if the group still decides. It names the members
-	// that are silent or whose messages are rejected; see also Node.Peers. It clears by itself.
+	// that are silent or whose messages are rejected (see also Node.Peers), and a recent panic in
+	// Query. It clears by itself.
 	Warning string
 }
 
@@ -42,10 +43,10 @@ func (n *Node) Status() Status {
 	s := n.status
 	n.mu.Unlock()
 	s.Decided, s.Checkpoint, s.LogBytes = n.archive.summary()
-	_, s.Waiting = n.pool.head()
+	s.Waiting = n.pool.count()
 	problem, warning := n.describePeers()
 	s.Problem = cmp.Or(n.watch.problem(n.config.Timeout), joinProblems(problem, s.Problem))
-	s.Warning = warning
+	s.Warning = joinProblems(warning, textOf(n.queryPanic.within(noticeTimeouts*n.config.Timeout)))
 	if err := context.Cause(n.ctx); err != nil {
 		s.Ready, s.Problem = false, err.Error()
 	}

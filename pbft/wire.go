@@ -9,7 +9,7 @@ import (
 	"github.com/parley-go/parley/raft"
 )
 
-// formatVersion is the first byte of all that this package stores or sends.
+// formatVersion is the first byte of all that this package stores or sends, except for a nodeState.
 const formatVersion = 1
 
 // MaxCommand is the largest size of a command or query in bytes.
@@ -26,18 +26,23 @@ const (
 // A format lists the fields of a value, for both encoding and decoding.
 type format func(*codec.Codec)
 
-func encode(f format) []byte {
+func encode(f format) []byte { return encodeVersion(formatVersion, f) }
+
+func encodeVersion(version uint8, f format) []byte {
 	c := codec.Codec{Data: make([]byte, 0, 128)}
-	c.Format(1, formatVersion)
+	c.Format(1, version)
 	f(&c)
 	return c.Data
 }
 
 // decode decodes into a zero value, whose slices refer to data afterwards.
-func decode(data []byte, f format) error {
+func decode(data []byte, f format) error { return decodeUpTo(formatVersion, data, f) }
+
+func decodeUpTo(newest uint8, data []byte, f format) error {
 	c := codec.Decoder(data)
-	if c.Format(1, formatVersion); c.IsNewer() {
-		return fmt.Errorf("pbft: data has version %d, and this release reads up to %d: %w", c.Version, formatVersion, raft.ErrVersion)
+	c.Format(1, newest)
+	if c.IsNewer() {
+		return fmt.Errorf("pbft: data has version %d, and this release reads up to %d: %w", c.Version, newest, raft.ErrVersion)
 	}
 	if f(c); !c.Done() {
 		return errMalformed
@@ -61,7 +66,7 @@ type operation struct {
 type request struct {
 	key        publicKey
 	session    uint64 // a random number
-	seq        uint64 // rises within the session
+	seq        uint64 // rises within the session; a startup request has an announcement here
 	after      uint64 // a batch that was decided before the request was signed
 	operations []operation
 
@@ -134,10 +139,10 @@ type result struct {
 	data    []byte
 }
 
-// A reply is the answer to a request. Unless it has expired, it is the same on all honest members.
+// A reply is the answer to a request. Unless its session was evicted, it is the same on all honest members.
 type reply struct {
 	expired bool
-	number  uint64 // of the batch; if expired, the member's last one, for the next request.after
+	number  uint64 // of the batch; if evicted, the member's last one, for the next request.after
 	first   uint64 // index of the first operation
 	results []result
 	path    []core.Digest // from the root of the request to the root of the batch
