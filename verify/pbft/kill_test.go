@@ -1,6 +1,7 @@
 package pbft_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -25,15 +26,22 @@ var rounds = flag.Int("rounds", 2, "how often to go through all faults")
 
 type processes struct {
 	*testing.T
-	dir     string
-	running map[string]*exec.Cmd
+	dir      string
+	running  map[string]*exec.Cmd
+	programs map[string]string // by member; the default is this program
+}
+
+func newProcesses(t *testing.T) *processes {
+	p := &processes{t, t.TempDir(), map[string]*exec.Cmd{}, map[string]string{}}
+	t.Cleanup(func() { p.kill(members...) })
+	return p
 }
 
 // start waits until the nodes are ready. It returns how many snapshots the last one has fetched.
 func (p *processes) start(lie string, names ...string) (transfers int) {
 	var outputs []io.Reader
 	for _, name := range names {
-		cmd := exec.Command(os.Args[0], "serve", p.dir, name, lie)
+		cmd := exec.Command(cmp.Or(p.programs[name], os.Args[0]), "serve", p.dir, name, lie)
 		cmd.Stderr = os.Stderr
 		_, err := cmd.StdinPipe()
 		require.NoError(p, err)
@@ -83,75 +91,94 @@ func linearizable(history []porcupine.Operation) bool {
 	}, history)
 }
 
-func TestHistoryIsLinearizableWithLiarsKillsAndLostDisks(t *testing.T) {
-	p := &processes{t, t.TempDir(), map[string]*exec.Cmd{}}
-	defer p.kill(members...)
-	p.start("", members...)
-	transport, err := listen(p.dir, "client")
-	require.NoError(t, err)
-	defer transport.Close()
+// A load has clients that swap and read the register, and records what they see.
+type load struct {
+	*testing.T
+	ctx       context.Context
+	callers   *errgroup.Group
+	stopped   atomic.Bool
+	finished  chan struct{}
+	histories [4][]porcupine.Operation
+}
 
-	ctx, cancel := context.WithTimeout(t.Context(), time.Duration(*rounds)*time.Minute)
-	defer cancel()
-	callers, ctx := errgroup.WithContext(ctx)
-	var stop atomic.Bool
-	histories, finished, start, group := make([][]porcupine.Operation, 4), make(chan struct{}), time.Now(), group()
-	for id := range histories {
+func startLoad(t *testing.T, dir string, limit time.Duration) *load {
+	transport, err := listen(dir, "client")
+	require.NoError(t, err)
+	t.Cleanup(func() { transport.Close() })
+	ctx, cancel := context.WithTimeout(t.Context(), limit)
+	t.Cleanup(cancel)
+	l := &load{T: t, finished: make(chan struct{})}
+	l.callers, l.ctx = errgroup.WithContext(ctx)
+	start, group := time.Now(), group()
+	for id := range l.histories {
 		client, err := pbft.Connect(transport, group, keyOf("client"))
 		require.NoError(t, err)
-		defer client.Close()
-		callers.Go(func() error {
-			for i := 0; !stop.Load(); i++ {
+		t.Cleanup(func() { client.Close() })
+		l.callers.Go(func() error {
+			for i := 0; !l.stopped.Load(); i++ {
 				input, called := "", time.Since(start)
 				if i%3 > 0 {
 					input = fmt.Sprint(id, "-", i)
 				}
-				output, err := operate(ctx, client, group, input)
+				output, err := operate(l.ctx, client, group, input)
 				if err != nil {
 					return err
 				}
-				histories[id] = append(histories[id], porcupine.Operation{
+				l.histories[id] = append(l.histories[id], porcupine.Operation{
 					ClientId: id, Input: input, Output: string(output), Call: int64(called), Return: int64(time.Since(start)),
 				})
 				select {
-				case finished <- struct{}{}:
+				case l.finished <- struct{}{}:
 				default:
 				}
 			}
 			return nil
 		})
 	}
-	work := func() {
-		for range 50 {
-			select {
-			case <-finished:
-			case <-ctx.Done():
-				t.Fatal(callers.Wait())
-			}
+	return l
+}
+
+// work waits for 50 operations.
+func (l *load) work() {
+	for range 50 {
+		select {
+		case <-l.finished:
+		case <-l.ctx.Done():
+			l.Fatal(l.callers.Wait())
 		}
 	}
+}
+
+// check stops the clients, and checks their history.
+func (l *load) check() {
+	l.stopped.Store(true)
+	require.NoError(l, l.callers.Wait())
+	history := slices.Concat(l.histories[:]...)
+	l.Logf("%d operations", len(history))
+	require.True(l, linearizable(history))
+	history[len(history)-1].Output = history[1].Input
+	require.False(l, linearizable(history), "the check finds a stale result")
+}
+
+func TestHistoryIsLinearizableWithLiarsKillsAndLostDisks(t *testing.T) {
+	p := newProcesses(t)
+	p.start("", members...)
+	l := startLoad(t, p.dir, time.Duration(*rounds)*time.Minute)
 	for round := range *rounds {
 		victim := members[round%len(members)]
 		p.kill(victim)
-		work()
+		l.work()
 		p.start("a lie", victim)
-		work()
+		l.work()
 		p.kill(victim)
 		require.NoError(t, os.RemoveAll(filepath.Join(p.dir, victim)))
-		work()
+		l.work()
 		require.NotZero(t, p.start("", victim))
 		p.kill(members...)
 		p.start("", members...)
-		work()
+		l.work()
 	}
-	stop.Store(true)
-	require.NoError(t, callers.Wait())
-
-	history := slices.Concat(histories...)
-	t.Logf("%d operations", len(history))
-	require.True(t, linearizable(history))
-	history[len(history)-1].Output = history[1].Input
-	require.False(t, linearizable(history), "the check finds a stale result")
+	l.check()
 
 	p.kill(members...)
 	report, err := wal.Verify(filepath.Join(p.dir, "d"))

@@ -1,0 +1,90 @@
+package pbft_test
+
+import (
+	"flag"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+var releasedPBFT = flag.String("released-pbft", "", "`path` of this package's test binary in release 3, for TestRollingUpgrade")
+
+// newestSnapshot returns the path of a member's newest snapshot, or "". The names sort by age.
+func (p *processes) newestSnapshot(name string) string {
+	paths, err := filepath.Glob(filepath.Join(p.dir, name, "*.snap"))
+	require.NoError(p, err)
+	return slices.Max(append(paths, ""))
+}
+
+// awaitCheckpoints waits until each member has completed three further checkpoints.
+func (p *processes) awaitCheckpoints(l *load) {
+	for range 3 {
+		before := map[string]string{}
+		for _, name := range members {
+			before[name] = p.newestSnapshot(name)
+		}
+		for _, name := range members {
+			for i := 0; p.newestSnapshot(name) <= before[name]; i++ {
+				require.Less(p, i, 40, "%s completes no checkpoint", name)
+				l.work()
+			}
+		}
+	}
+}
+
+func (p *processes) replaceDisk(name string, l *load) {
+	p.kill(name)
+	require.NoError(p, os.RemoveAll(filepath.Join(p.dir, name)))
+	l.work()
+	require.NotZero(p, p.start("", name), "%s has fetched no snapshot", name)
+}
+
+// Four members of release 3 are upgraded one at a time, while clients write and read. Every member
+// must complete checkpoints in every mix, also when no other member runs its release.
+func TestRollingUpgrade(t *testing.T) {
+	if *releasedPBFT == "" {
+		t.Skip("needs the git history: run .ci/run upgrade")
+	}
+	p := newProcesses(t)
+	for _, name := range members {
+		p.programs[name] = *releasedPBFT
+	}
+	p.start("", members...)
+	l := startLoad(t, p.dir, 3*time.Minute)
+	p.awaitCheckpoints(l)
+	restart := func(name, program string) {
+		p.kill(name)
+		l.work()
+		p.programs[name] = program
+		p.start("", name)
+		p.awaitCheckpoints(l)
+	}
+
+	restart("a", "")
+	p.replaceDisk("a", l) // a new member fetches the snapshot of old ones
+	restart("b", "")
+	restart("c", "")
+	p.replaceDisk("d", l) // and an old member that of new ones
+	p.awaitCheckpoints(l)
+
+	// A member can go back until the last one is upgraded.
+	restart("a", *releasedPBFT)
+	restart("d", "")
+	restart("a", "")
+
+	p.replaceDisk("b", l)
+	p.kill(members...)
+	p.start("", members...)
+	p.awaitCheckpoints(l)
+	l.check()
+
+	p.kill(members...)
+	output, err := exec.CommandContext(t.Context(), *releasedPBFT, "serve", p.dir, "a", "").CombinedOutput()
+	require.Error(t, err)
+	require.Contains(t, string(output), "data has version 2", "the snapshots have changed their version")
+}
