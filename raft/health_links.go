@@ -19,6 +19,23 @@ type linkCheck struct {
 	err         error // the voter has not answered
 }
 
+// voter is like member, and checks the links of the voter at the same time if there is a leader.
+func (c healthCheck) voter(ctx context.Context, name string) (m MemberHealth, links linkCheck) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	var request sync.WaitGroup
+	if c.leader != "" {
+		request.Go(func() { links = c.links(ctx, name) })
+	}
+	m = c.member(ctx, name)
+	m.Voter = true
+	if m.Silent {
+		cancel()
+	}
+	request.Wait()
+	return m, links
+}
+
 // links asks a voter to call the other voters. They get half of the time that is left.
 func (c healthCheck) links(ctx context.Context, name string) linkCheck {
 	n, left := c.local, time.Until(c.end)

@@ -23,8 +23,10 @@ func TestLeaderMayNotStopIfTheOthersCannotReachEachOther(t *testing.T) {
 
 		d.Heal()
 		require.NoError(t, d.hosts["a"].CanStop(d.ctx))
-		d.crash("c")
+		d.Partition(abc[:2], abc[2:])
+		began := d.Elapsed()
 		require.Nil(t, d.health("a").Unreachable, "a silent voter is no broken link")
+		require.Less(t, d.Elapsed()-began, raft.DefaultElection*5/4)
 	})
 }
 
