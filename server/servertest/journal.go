@@ -11,18 +11,19 @@ import (
 // A journal has the actions of a run in words, and the first broken rule. It is safe for concurrent
 // use.
 type journal struct {
+	seed    uint64
 	elapsed func() time.Duration
 
 	mu      sync.Mutex
 	actions []string
-	failure string
+	broken  rule // empty if none is
 }
 
 // notef adds an action, unless a rule is broken already.
 func (j *journal) notef(format string, args ...any) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.failure == "" {
+	if j.broken == "" {
 		j.actions = append(j.actions, j.line(format, args))
 	}
 }
@@ -32,9 +33,9 @@ func (j *journal) notef(format string, args ...any) {
 func (j *journal) failf(broken rule, format string, args ...any) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.failure == "" {
+	if j.broken == "" {
 		j.actions = append(j.actions, j.line(format, args))
-		j.failure = string(broken)
+		j.broken = broken
 	}
 }
 
@@ -46,20 +47,26 @@ func (j *journal) line(format string, args []any) string {
 func (j *journal) failed() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return j.failure != ""
+	return j.broken != ""
+}
+
+// failure returns the seed, the broken rule and the actions. It is empty if no rule is broken.
+func (j *journal) failure() string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if j.broken == "" {
+		return ""
+	}
+	return fmt.Sprintf("servertest: seed %d breaks %s\n%s", j.seed, j.broken, strings.Join(j.actions, "\n"))
 }
 
 // report fails the test if a rule is broken. It also logs the actions if the test has failed for
 // another reason.
-func (j *journal) report(t *testing.T, seed uint64) {
+func (j *journal) report(t *testing.T) {
 	t.Helper()
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	actions := strings.Join(j.actions, "\n")
-	switch {
-	case j.failure != "":
-		t.Errorf("servertest: seed %d breaks %s\n%s", seed, j.failure, actions)
-	case t.Failed():
-		t.Logf("servertest: the actions of seed %d:\n%s", seed, actions)
+	if failure := j.failure(); failure != "" {
+		t.Error(failure)
+	} else if t.Failed() {
+		t.Logf("servertest: the actions of seed %d:\n%s", j.seed, strings.Join(j.actions, "\n"))
 	}
 }

@@ -87,6 +87,9 @@ func (p *process) complaints() (list []string) {
 	for _, reason := range status.Ready.Reasons {
 		list = append(list, "not ready: "+reason)
 	}
+	if len(list) == 0 && !p.ready() {
+		list = append(list, "not ready: /readyz fails")
+	}
 	return list
 }
 

@@ -57,7 +57,23 @@ func (s *keySet) has(key string) bool {
 	return s.counts[key] == 1
 }
 
-func startNode(config server.Config) (servertest.Node, error) { return startWith(config, newKeySet()) }
+// startNode starts a node. A lone first voter brings data from before the first start, as a service
+// does that adopts Raft.
+func startNode(config server.Config) (servertest.Node, error) {
+	keys := newKeySet()
+	if len(config.Voters) != 1 {
+		return startWith(config, keys)
+	}
+	keys.counts["old"] = 1
+	node, err := startWith(config, keys)
+	if err == nil {
+		err = node.Server.Node.Ready(context.Background())
+	}
+	if err == nil {
+		err = node.Server.Node.Snapshot(context.Background())
+	}
+	return node, err
+}
 
 func startWith(config server.Config, keys *keySet) (servertest.Node, error) {
 	config.Raft.StateMachine = keys

@@ -16,7 +16,7 @@ import (
 
 const (
 	requestTimeout = 5 * time.Second
-	maxRequestGap  = 400 * time.Millisecond
+	maxRequestGap  = 500 * time.Millisecond
 	jobPeriod      = 5 * time.Second
 )
 
@@ -55,7 +55,8 @@ func (l *workload) start(hosts []*host) {
 	r := l.world.Rand("load")
 	go func() {
 		for wait.Slept(l.ctx, randomDuration(r, maxRequestGap)) {
-			p, request := oneOf(r, hosts...).process(), oneOf(r, l.writeAsClient, l.writeAsClient, l.read)
+			p, other := oneOf(r, hosts...).process(), oneOf(r, hosts...)
+			request := oneOf(r, l.writeAsClient, l.writeAsClient, l.writeThenReadOn(other), l.read)
 			if p != nil {
 				go func() { _ = p.call(requestTimeout, request) }() // errors are normal under faults
 			}
@@ -72,6 +73,17 @@ func (l *workload) writeAsClient(ctx context.Context, p *process) error {
 		l.failures = append(l.failures, failedWrite{p.String(), began, err})
 	}
 	return err
+}
+
+// writeThenReadOn returns a request that reads its own write at once, on another node.
+func (l *workload) writeThenReadOn(h *host) func(ctx context.Context, p *process) error {
+	return func(ctx context.Context, p *process) error {
+		err := l.writeAsClient(ctx, p)
+		if reader := h.process(); err == nil && reader != nil {
+			return reader.call(requestTimeout, l.read)
+		}
+		return err
+	}
 }
 
 // failedSince returns a write of a client that has begun since a time and has failed, on another

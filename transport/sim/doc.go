@@ -40,6 +40,20 @@
 //   - [World.Crash] stops a node, and [World.Restart] starts it again.
 //   - [World.Pause] stops the network of a node until [World.Resume].
 //
+// # Machines
+//
+// A node also has a disk and a wall clock. The field Machine puts raft/wal, a pubsub.Log or a whole
+// server on it:
+//
+//	log, err := wal.Open("/data", wal.Config{Machine: w.Join("a")})
+//
+//   - [World.SetDisk] fills or stalls the disk, [World.Wipe] empties it, and a crash loses what was
+//     not synced.
+//   - [World.SetClock] sets the clock, and [Transport.Now] reads it.
+//   - [World.SetDNS], [World.FailDNS] and [World.Renumber] change names and addresses.
+//
+// Package server/servertest draws all these faults at random for a service on package server.
+//
 // # What the seed decides
 //
 // The same seed gives the same run, with any number of processors and with the race detector.
@@ -52,8 +66,8 @@
 // # What to know
 //
 // A goroutine cannot be killed. Everything that a node runs should end with
-// [Transport.Context], so that a crash ends it. All nodes have the same clock, and computing
-// takes no virtual time. There are no simulated disks.
+// [Transport.Context], so that a crash ends it. Computing takes no virtual time. Package os
+// uses the real disk, and time.Now is the same on all nodes.
 //
 // A test in a World must not wait for anything outside of it, such as the real network or
 // another process. After a few seconds it panics with the stacks of the goroutines that wait.

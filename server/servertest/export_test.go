@@ -1,0 +1,14 @@
+package servertest
+
+import (
+	"testing"
+
+	"github.com/parley-go/parley/server"
+)
+
+// Failure is like Run, but returns the text with which Run would fail the test.
+func Failure(t *testing.T, seed uint64, start func(server.Config) (Node, error)) string {
+	log := journal{seed: seed}
+	simulate(t, &log, start)
+	return log.failure()
+}
