@@ -1,6 +1,7 @@
 package machine_test
 
 import (
+	"io/fs"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -37,15 +38,13 @@ func TestSpaceOfTheRealDisk(t *testing.T) {
 	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
 		t.Skip("this system may not tell")
 	}
-	space, ok := machine.SpaceOf(machine.DirectoryOn(nil, t.TempDir()))
-	require.True(t, ok)
+	space, err := machine.Of(nil).Space(t.TempDir())
+	require.NoError(t, err)
 	require.Positive(t, space.Free)
 	require.GreaterOrEqual(t, space.Total, space.Free)
 
-	for _, unknown := range []any{nil, disk.OS{}, machine.DirectoryOn(nil, t.TempDir()+"/missing")} {
-		_, ok = machine.SpaceOf(unknown)
-		require.False(t, ok)
-	}
+	_, err = machine.Of(nil).Space(t.TempDir() + "/missing")
+	require.ErrorIs(t, err, fs.ErrNotExist)
 }
 
 func TestVirtualTimePassesWhileCallersOfOnceWait(t *testing.T) {

@@ -3,6 +3,7 @@ package mutant
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -12,28 +13,37 @@ import (
 )
 
 // A Bug replaces the text Old, which occurs once in File, by New. Test has to find it.
-type Bug struct{ Test, Name, File, Old, New string }
+type Bug struct {
+	Test, Name, File, Old, New string
+
+	Also []Edit // for a fault that the code prevents in several places
+	Seed int    // the first seed, if earlier ones would only take time
+	Want string // the output of the test must contain this text
+}
+
+// An Edit replaces the text Old, which occurs once in File, by New.
+type Edit struct{ File, Old, New string }
 
 // Check checks that the source lines of the bugs exist. If plant is true, it also runs the test of
 // each bug with up to 500 seeds, and fails unless that test fails.
 func Check(t *testing.T, plant bool, bugs []Bug) {
 	for _, bug := range bugs {
 		t.Run(bug.Name, func(t *testing.T) {
-			source, err := os.ReadFile(bug.File)
-			if count := strings.Count(string(source), bug.Old); count != 1 {
-				t.Fatalf("%s has %q %d times (%v)", bug.File, bug.Old, count, err)
+			sources, err := bug.changedSources()
+			if err != nil {
+				t.Fatal(err)
 			}
 			if !plant {
 				return
 			}
-			overlay, err := writeOverlay(t.TempDir(), bug.File, strings.Replace(string(source), bug.Old, bug.New, 1))
+			overlay, err := writeOverlay(t.TempDir(), sources)
 			if err != nil {
 				t.Fatal(err)
 			}
-			search := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-run", "^"+bug.Test+"$", ".")
-			search.Env = append(os.Environ(), "SIM_SEED=1", "SIM_SEEDS=500")
+			search := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-timeout=1h", "-overlay", overlay, "-run", "^"+bug.Test+"$", ".")
+			search.Env = append(os.Environ(), fmt.Sprint("SIM_SEED=", max(bug.Seed, 1)), "SIM_SEEDS=500")
 			output, _ := search.CombinedOutput() // the status is the same if the copy does not compile
-			if !strings.Contains(string(output), "--- FAIL: "+bug.Test) {
+			if !strings.Contains(string(output), "--- FAIL: "+bug.Test) || !strings.Contains(string(output), bug.Want) {
 				t.Fatalf("the bug was not found:\n%s", output)
 			}
 			t.Logf("%s %s", regexp.MustCompile(`seed \d+ failed`).Find(output), regexp.MustCompile(`(invariant|Error:|panic: ).*`).Find(output))
@@ -41,16 +51,41 @@ func Check(t *testing.T, plant bool, bugs []Bug) {
 	}
 }
 
-// writeOverlay returns a file for go build -overlay that replaces one source file.
-func writeOverlay(dir, file, source string) (path string, err error) {
-	original, err := filepath.Abs(file)
-	if err != nil {
-		return "", err
+// changedSources returns the contents of the files with the bug, by their names.
+func (b Bug) changedSources() (map[string]string, error) {
+	sources := map[string]string{}
+	for _, edit := range append([]Edit{{b.File, b.Old, b.New}}, b.Also...) {
+		source, changed := sources[edit.File]
+		if !changed {
+			content, err := os.ReadFile(edit.File)
+			if err != nil {
+				return nil, err
+			}
+			source = string(content)
+		}
+		if count := strings.Count(source, edit.Old); count != 1 {
+			return nil, fmt.Errorf("%s has %q %d times", edit.File, edit.Old, count)
+		}
+		sources[edit.File] = strings.Replace(source, edit.Old, edit.New, 1)
 	}
-	changed, path := filepath.Join(dir, "bug.go"), filepath.Join(dir, "overlay.json")
-	if err := os.WriteFile(changed, []byte(source), 0o600); err != nil {
-		return "", err
+	return sources, nil
+}
+
+// writeOverlay returns a file for go build -overlay that replaces source files.
+func writeOverlay(dir string, sources map[string]string) (path string, err error) {
+	replace := map[string]string{}
+	for file, source := range sources {
+		original, err := filepath.Abs(file)
+		if err != nil {
+			return "", err
+		}
+		changed := filepath.Join(dir, fmt.Sprintf("bug%d.go", len(replace)))
+		if err := os.WriteFile(changed, []byte(source), 0o600); err != nil {
+			return "", err
+		}
+		replace[original] = changed
 	}
-	list, _ := json.Marshal(map[string]map[string]string{"Replace": {original: changed}}) // strings never fail
+	path = filepath.Join(dir, "overlay.json")
+	list, _ := json.Marshal(map[string]map[string]string{"Replace": replace}) // strings never fail
 	return path, os.WriteFile(path, list, 0o600)
 }

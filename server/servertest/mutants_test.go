@@ -1,5 +1,38 @@
 package servertest_test
 
-import "flag"
+import (
+	"flag"
+	"testing"
+
+	"github.com/parley-go/parley/internal/mutant"
+)
 
 var plantBugs = flag.Bool("mutants", false, "compile each planted bug and let TestServiceKeepsTheRules find it")
+
+// Each of these bugs takes out a protection of the library.
+func TestMutants(t *testing.T) {
+	const test = "TestServiceKeepsTheRules"
+	mutant.Check(t, *plantBugs, []mutant.Bug{
+		{
+			Test: test, Name: "a wrong clock ends the other servers", Want: "exits without a fault of its own",
+			File: "../../raft/lease/serve_slots.go", Old: "m.clock.read(m.ctx, m.voters)", New: "groupTime{now: m.clock.local().wall}",
+			Also: []mutant.Edit{
+				{File: "../../raft/lease/every.go", Old: "groupNow, finished := time.Unix(0, a.now),", New: "groupNow, finished := answered.wall,"},
+				{File: "../../raft/lease/every.go", Old: "errors.Is(err, errClock) || ", New: ""},
+			},
+		},
+		{
+			Test: test, Name: "Barrier vouches for the data of a backup", Want: "invariant 1",
+			File: "../../raft/replica_reads.go", Old: "applied && !n.published.founded", New: "false",
+			Also: []mutant.Edit{{File: "../../raft/core/core.go", Old: "case c.contradictsBackup(m):", New: "case false:"}},
+		},
+		{
+			Test: test, Name: "empty first voters start a second cluster", Want: "invariant 1",
+			File: "../new_group.go", Old: "return l.guard.obstacle()", New: `return ""`,
+		},
+		{
+			Test: test, Name: "a new node misses the data from before the first start", Want: "their states differ",
+			File: "../../raft/retention.go", Old: "r.target = max(1, ", New: "r.target = max(0, ",
+		},
+	})
+}
