@@ -58,8 +58,13 @@ func (c *cluster) damageSnapshot(h *host) {
 	flip()
 }
 
+// loseDisks wipes a rack. In a cluster that has grown, that is often the one with the first voters.
 func (c *cluster) loseDisks(*host) {
-	if rack := c.rack(); c.dataSurvives(rack...) {
+	rack := c.rack()
+	if members := c.members(); len(members) > 3 {
+		rack = oneOf(c.rand, rack, members[:3])
+	}
+	if c.dataSurvives(rack...) {
 		c.log.notef("the disks of %v are lost, and the nodes restart with empty ones", rack)
 		c.wipe(rack...)
 	}
