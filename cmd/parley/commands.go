@@ -146,4 +146,9 @@ var commands = []command{
 		details: "Give each node its folder DIR/NODE. To add a node later, use the same DIR.\n" +
 			"Keep DIR/authority.key secret: anyone with it can impersonate any node.",
 	},
+	{
+		name: "version", run: (*app).version,
+		summary: "show the version of this command",
+		details: "The versions of the nodes are in the output of status.",
+	},
 }
