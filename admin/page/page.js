@@ -18,6 +18,7 @@ function element(tag, attributes, ...children) {
 function update(parent, nodes) {
   nodes.forEach((node, i) => {
     const old = parent.childNodes[i];
+    if (old?.open) node.open = true; // details that the reader has opened
     if (!old) {
       parent.append(node);
     } else if (!old.cloneNode().isEqualNode(node.cloneNode())) {
@@ -71,14 +72,21 @@ function renderProblem(problem) {
   const isError = problem.severity === "error";
   return element("li", { "data-tone": isError ? "bad" : "warn" },
     element("span", { class: "severity" }, isError ? "Error" : "Warning"),
-    element("b", {}, problem.part),
-    element("span", { class: "text" }, problem.text));
+    element("span", { class: "muted" }, problem.part),
+    element("div", {},
+      element("p", { class: "text" }, problem.text),
+      problem.consequences && element("ul", { class: "consequences", "aria-label": "Consequences" },
+        ...problem.consequences.map(line => element("li", {}, line))),
+      problem.details && element("details", {},
+        element("summary", {}, "Details"),
+        ...problem.details.map(line => element("p", {}, line)))));
 }
 
 function render(view) {
   const text = (selector, s) => update($(selector), [document.createTextNode(s)]);
   document.title = [view.headline.text, view.node].filter(Boolean).join(" – ");
   text("#node", view.node || "Status");
+  text("#version", view.version);
   text("#access", view.writable ? "" : "read-only");
   text("#headline", view.headline.text);
   $("#overview").dataset.tone = view.headline.tone;

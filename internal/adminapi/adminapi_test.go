@@ -1,6 +1,7 @@
 package adminapi
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -45,12 +46,24 @@ func TestSelect(t *testing.T) {
 	}
 }
 
+func TestOnePartDoesNotHideTheProblemsOfOthers(t *testing.T) {
+	var status Status
+	for i := range 10 {
+		status.Problems = append(status.Problems, Problem{Severity: Error, Part: "raft/shard-" + Number(i), Text: "stopped"})
+	}
+	status.Problems = append(status.Problems, Problem{Severity: Warning, Part: "jobs", Text: "behind"})
+	view := status.View(10)
+	require.Equal(t, Cell{Text: "11 problems", Tone: Bad}, view.Headline)
+	require.Equal(t, "behind", view.Problems[6].Text)
+	require.Contains(t, view.Problems[7].Text, "4 more problems")
+}
+
 // The view has only printable texts, whatever the names and errors are.
 func TestViewIsPrintable(t *testing.T) {
 	for _, s := range []string{"", "a\x1b]0;title\a\r\n\u202e\xff", strings.Repeat("é\x00", 300)} {
 		status := Status{
-			Node: s, Problems: []Problem{{Error, s, s}}, Ready: Answer{Reasons: []string{s}}, CanStop: Answer{OK: true, Unchecked: []string{s}},
-			Raft:       []Raft{{Name: s, Leader: s + "x", Members: []RaftMember{{Name: s, Voter: true, Healthy: true, State: s}}}},
+			Node: s, Version: s, Problems: []Problem{{Part: s, Text: s, Details: s}, {Part: s, Text: s + "x", Cause: new(int)}}, Ready: Answer{Reasons: []string{s}}, CanStop: Answer{OK: true, Unchecked: []string{s}},
+			Raft:       []Raft{{Name: s, Leader: s + "x", Members: []RaftMember{{Name: s, Voter: true, Healthy: true, State: s, Version: s}}}},
 			Quorum:     []Quorum{{Name: s, Cluster: s, Members: []QuorumMember{{Name: s, Zone: s}}}},
 			PBFT:       []PBFT{{Name: s, Primary: s}},
 			Gossip:     []Gossip{{Name: s, Members: []GossipMember{{Name: s, State: s, Address: s}, {Name: s, State: Failed}}}},
@@ -67,6 +80,7 @@ func TestViewIsPrintable(t *testing.T) {
 		}
 		view := status.View(10)
 		texts := []string{view.Node, view.Ready.Text, view.CanStop.Text, view.Problems[0].Part, view.Problems[0].Text}
+		texts = slices.Concat(texts, []string{view.Version}, view.Problems[0].Consequences, view.Problems[0].Details)
 		for _, table := range view.Tables {
 			texts = append(texts, table.Title, table.Summary)
 			for _, row := range table.Rows {

@@ -8,8 +8,9 @@ import "time"
 type Status struct {
 	Node     string    `json:"node"`
 	Time     time.Time `json:"time"`
+	Version  string    `json:"version"`  // of the library
 	Writable bool      `json:"writable"` // Config.Authorize is set
-	Problems []Problem `json:"problems"` // errors before warnings
+	Problems []Problem `json:"problems"` // errors before warnings, and causes before their consequences
 	Ready    Answer    `json:"ready"`
 	CanStop  Answer    `json:"canStop"`
 
@@ -51,6 +52,11 @@ type Problem struct {
 	Severity Severity `json:"severity"`
 	Part     string   `json:"part"`
 	Text     string   `json:"text"`
+	Kind     string   `json:"kind"`
+	Nodes    []string `json:"nodes,omitempty"`   // the members that have the problem
+	Details  string   `json:"details,omitempty"` // the whole errors
+	// Cause is the index of the problem from which this one follows. That one has no Cause.
+	Cause *int `json:"cause,omitempty"`
 }
 
 // Raft describes a Raft group.
@@ -73,6 +79,18 @@ type RaftMember struct {
 	Healthy bool   `json:"healthy"`
 	State   string `json:"state"`         // in words
 	Lag     uint64 `json:"lag,omitempty"` // committed entries that it has not applied
+
+	// The following fields are missing if they were not measured.
+	Version            string   `json:"version,omitempty"`            // of the library
+	LastContactSeconds *float64 `json:"lastContactSeconds,omitempty"` // since the member and the leader heard from each other
+	ClockOffsetSeconds *float64 `json:"clockOffsetSeconds,omitempty"` // ahead of the clock of this node
+	Disk               *Disk    `json:"disk,omitempty"`
+}
+
+// Disk describes the file system of a member.
+type Disk struct {
+	FreeBytes  uint64 `json:"freeBytes"`
+	TotalBytes uint64 `json:"totalBytes"`
 }
 
 // Quorum describes a quorum store.
@@ -96,7 +114,9 @@ type QuorumMember struct {
 	Reachable bool    `json:"reachable"`
 	Keys      int     `json:"keys"`
 	Progress  float64 `json:"progress"`          // share of its keys that it has copied, from 0 to 1
-	Failure   string  `json:"failure,omitempty"` // of its storage
+	Failure   string  `json:"failure,omitempty"` // of its storage or its clock
+
+	ClockOffsetSeconds *float64 `json:"clockOffsetSeconds,omitempty"` // ahead of the clock of this node; missing if unknown
 }
 
 // PBFT describes a node of package pbft.
@@ -256,6 +276,9 @@ type Bulkhead struct {
 type Transport struct {
 	Name  string       `json:"name"`
 	Peers []Connection `json:"peers"`
+	// The ends of the certificates of the node and of its authority. They are missing without TLS.
+	CertificateEnds time.Time `json:"certificateEnds,omitzero"`
+	AuthorityEnds   time.Time `json:"authorityEnds,omitzero"`
 }
 
 // A Connection is the link to one peer.
@@ -273,9 +296,8 @@ type Check struct {
 	Error string `json:"error,omitempty"`
 }
 
-// Append adds the problems, the reasons and the parts of other to s.
+// Append adds the reasons and the parts of other to s.
 func (s *Status) Append(other *Status) {
-	s.Problems = append(s.Problems, other.Problems...)
 	s.Ready.Reasons = append(s.Ready.Reasons, other.Ready.Reasons...)
 	s.CanStop.Reasons = append(s.CanStop.Reasons, other.CanStop.Reasons...)
 	s.CanStop.Unchecked = append(s.CanStop.Unchecked, other.CanStop.Unchecked...)

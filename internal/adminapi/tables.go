@@ -25,7 +25,7 @@ func (s *Status) Tables() []Table {
 	tables = appendEach(tables, s.Replicated, func(r Replicated) Table { return r.table(s.Time) })
 	tables = appendEach(tables, s.Rings, Ring.table)
 	tables = appendEach(tables, s.Balancers, Balancer.table)
-	tables = appendEach(tables, s.Transports, Transport.table)
+	tables = appendEach(tables, s.Transports, func(t Transport) Table { return t.table(s.Time) })
 	for _, t := range []Table{pbftTable(s.PBFT), cachesTable(s.Caches), breakersTable(s.Breakers), bulkheadsTable(s.Bulkheads), checksTable(s.Checks)} {
 		if len(t.Rows) > 0 {
 			tables = append(tables, t)
@@ -45,7 +45,7 @@ func appendEach[P any](tables []Table, parts []P, table func(P) Table) []Table {
 }
 
 func (r Raft) table() Table {
-	t := NewTable("Raft group", r.Name, "Node", "Role", "State", "#Lag")
+	t := NewTable("Raft group", r.Name, "Node", "Role", "State", "#Lag", "#Last contact", "#Free space", "Version")
 	t.Summary = fmt.Sprintf("No leader. Term %s, committed %s.", Number(r.Term), Number(r.Commit))
 	if r.Leader != "" {
 		t.Summary = fmt.Sprintf("Term %s, committed %s.", Number(r.Term), Number(r.Commit))
@@ -69,11 +69,15 @@ func (r Raft) table() Table {
 		if m.Healthy || m.Lag > 0 { // the lag of a silent member is unknown
 			lag = number(m.Lag)
 		}
-		summary := Shorten(m.State, 100)
-		if r.Leader != "" { // then the problems have the causes
-			summary, _, _ = strings.Cut(summary, ": ")
+		var contact, free Cell
+		if m.LastContactSeconds != nil {
+			contact = text(Age(time.Duration(*m.LastContactSeconds*float64(time.Second))) + " ago")
 		}
-		row := t.Add(name(m.Name), text(role), state(summary, tone), lag)
+		if m.Disk != nil {
+			free = text(Bytes(m.Disk.FreeBytes))
+		}
+		summary, _, _ := strings.Cut(m.State, ": ") // the problems have the causes
+		row := t.Add(name(m.Name), text(role), state(Shorten(summary, 100), tone), lag, contact, free, text(Shorten(m.Version, 40)))
 		if role == "voter" && m.Healthy {
 			question := fmt.Sprintf("Make %s the leader of %s? Commands wait for a moment.", Name(m.Name), Name(r.Name))
 			row.Action = action("Make leader", question, PathLeader, MemberRequest{Part: r.Name, Name: m.Name})
@@ -129,7 +133,7 @@ func (q Quorum) table() Table {
 		case !m.Reachable:
 			status = state("does not answer", Warn)
 		case m.Failure != "":
-			status = state("storage fails", Bad)
+			status = state("storage or clock fails", Bad)
 		case m.Leaving:
 			status = state("leaving", Warn)
 		case m.Progress < 1:
@@ -243,9 +247,14 @@ func (b Balancer) table() Table {
 	return t
 }
 
-func (tr Transport) table() Table {
+func (tr Transport) table(now time.Time) Table {
 	t := NewTable("Connections", tr.Name, "Peer", "State", "#Round trip", "#Sent", "#Received")
 	t.Summary = Count(len(tr.Peers), "peer") + "."
+	if end := tr.CertificateEnds; end.After(now) {
+		t.Summary += fmt.Sprintf(" The certificate ends in %s, on %s.", Age(end.Sub(now)), Date(end))
+	} else if !end.IsZero() {
+		t.Summary += fmt.Sprintf(" The certificate has ended on %s.", Date(end))
+	}
 	for _, p := range tr.Peers {
 		status, rtt := text("not connected"), Cell{}
 		if p.Up {

@@ -92,6 +92,9 @@ func Bytes[N int | int64 | uint64](n N) string {
 	return fmt.Sprintf("%.1f %ciB", size, units[0])
 }
 
+// Date returns a time such as "2026-01-02 03:04 UTC".
+func Date(t time.Time) string { return t.UTC().Format("2006-01-02 15:04 UTC") }
+
 // Age returns a time such as "3 min". A negative one, from a clock that is ahead, is "0 s".
 func Age(d time.Duration) string {
 	switch {

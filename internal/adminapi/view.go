@@ -4,21 +4,22 @@ import "strings"
 
 // A View is a Status for people. All its texts are printable.
 type View struct {
-	Node     string    `json:"node"`
-	Writable bool      `json:"writable"`
-	Headline Cell      `json:"headline"`
-	Ready    Cell      `json:"ready"`
-	CanStop  Cell      `json:"canStop"`
-	Problems []Problem `json:"problems"`
-	Tables   []Table   `json:"tables"`
+	Node     string  `json:"node"`
+	Version  string  `json:"version"`
+	Writable bool    `json:"writable"`
+	Headline Cell    `json:"headline"`
+	Ready    Cell    `json:"ready"`
+	CanStop  Cell    `json:"canStop"`
+	Problems []Cause `json:"problems"`
+	Tables   []Table `json:"tables"`
 }
 
 // View returns the status with at most maxRows rows in each table.
 func (s *Status) View(maxRows int) View {
-	v := View{Node: Name(s.Node), Writable: s.Writable, Headline: state("No problems", Good), Problems: firstProblems(s.Problems), Tables: s.Tables()}
-	if len(s.Problems) > 0 {
-		v.Headline = state(Count(len(s.Problems), "problem"), Warn)
-		if s.Problems[0].Severity == Error {
+	v := View{Node: Name(s.Node), Version: Printable(s.Version), Writable: s.Writable, Headline: state("No problems", Good), Tables: s.Tables()}
+	if all := causes(s.Problems); len(all) > 0 {
+		v.Headline, v.Problems = state(Count(len(all), "problem"), Warn), firstCauses(all)
+		if all[0][0].Severity == Error {
 			v.Headline.Tone = Bad
 		}
 	}
@@ -48,25 +49,4 @@ func (a Answer) String() string {
 		return "no. " + Printable(strings.Join(a.Reasons[:shown], "; ")) + "; and " + Count(len(a.Reasons)-shown, "more reason")
 	}
 	return "no. " + Printable(strings.Join(a.Reasons, "; "))
-}
-
-// firstProblems keeps the first problems of each part, so that a host with a thousand groups does not hide
-// the problems of other parts.
-func firstProblems(problems []Problem) []Problem {
-	const shown = 6
-	var kept []Problem
-	var long []string
-	counts := map[string]int{}
-	for _, p := range problems {
-		part, _, _ := strings.Cut(p.Part, "/")
-		if counts[part]++; counts[part] <= shown {
-			kept = append(kept, Problem{p.Severity, Name(p.Part), Printable(Shorten(p.Text, 400))})
-		} else if counts[part] == shown+1 {
-			long = append(long, part)
-		}
-	}
-	for _, part := range long {
-		kept = append(kept, Problem{Warning, Name(part), "and " + Count(counts[part]-shown, "more problem") + ", which the JSON has"})
-	}
-	return kept
 }

@@ -105,7 +105,7 @@ func TestPage(t *testing.T) {
 		must(s.queue.Append(t.Context(), "mail", "", nil))
 		_ = breaker.Run(t.Context(), s.payments, func(context.Context) error { return errors.New("down") })
 	}
-	b.waitFor("#problems", `(?s)shop-2 is unhealthy, so one more failure stops the group.*failed members: shop-2.*3 dead letters.*10.0.4.13.*breaker rejects`)
+	b.waitFor("#problems", `(?s)orders, members\s+shop-2 does not answer, so one more failure stops the group.*3 dead letters.*breaker rejects.*10.0.4.13`)
 	b.waitFor("#can-stop", "^no")
 	b.checkWidth(400, "problems")
 	b.checkWidth(1400, "problems")

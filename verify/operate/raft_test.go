@@ -108,7 +108,7 @@ func TestRaftMembersChange(t *testing.T) {
 
 	// Replace a machine.
 	c.loseDisk("b")
-	c.await(3, "b is unhealthy, so one more failure stops the group", "parley status -addr $c")
+	c.await(3, "b does not answer, so one more failure stops the group", "parley status -addr $c")
 	c.await(1, "no majority of the remaining voters", "parley members remove d -yes -addr $c")
 	c.await(0, "b is removed from raft/state", "parley members remove b -yes -addr $b,$c")
 	c.start(abc, "e")

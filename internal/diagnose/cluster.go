@@ -1,0 +1,84 @@
+package diagnose
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+
+	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/raft/lease"
+	"github.com/parley-go/parley/transport"
+)
+
+// This file has the problems of gossip and of leases.
+
+// Gossip returns the problems of a cluster.
+func Gossip(s gossip.Status, hasQuorum bool) (problems []Problem) {
+	if s.Err != nil {
+		p := Problem{Kind: Stopped, Text: s.Err.Error(), NeedsRestart: !errors.Is(s.Err, gossip.ErrClosed)} // closing is part of a shutdown
+		if errors.Is(s.Err, gossip.ErrNameTaken) {
+			p.Text, p.Advice = "another process has the name of this node", "stop one of the two"
+			p.Details, p.cutsOff = s.Err.Error(), true
+		}
+		return []Problem{p}
+	}
+	problems = discoveryProblems(s.DiscoverErr, s.Joined)
+	silent := slices.Sorted(slices.Values(slices.Concat(s.Failed, s.Suspected)))
+	if len(silent) > 0 {
+		problems = append(problems, silentMembers(silent, "", ""))
+	}
+	p := Problem{Kind: NoQuorum, dependsOn: s.Failed}
+	switch {
+	case s.Isolated:
+		p.Text, p.Advice = "this node is cut off, and hears from no other member", "repair its network"
+	case hasQuorum:
+		return problems
+	case !s.Joined:
+		p.Text, p.Advice = "this node has not joined the cluster", "start the other nodes, or correct the seeds"
+	default:
+		p.Text = fmt.Sprintf("no quorum: this node sees %d of %s", s.Members, adminapi.Count(s.Size, "member"))
+	}
+	return append(problems, p)
+}
+
+// discoveryProblems returns the problem that the seeds are unknown. A node that has joined does not need them.
+func discoveryProblems(err error, joined bool) []Problem {
+	effect := "this node cannot find the others"
+	if joined {
+		effect = "a node that restarts cannot find the others"
+	}
+	p := Problem{Kind: DiscoveryFailed, cutsOff: !joined}
+	var dns *net.DNSError
+	switch {
+	case errors.As(err, &dns):
+		p.Text = fmt.Sprintf("DNS does not resolve %s, so %s", adminapi.Name(dns.Name), effect)
+		p.Advice, p.Details = "repair DNS, or correct the seeds", err.Error()
+	case err == nil, joined && errors.Is(err, transport.ErrUnreachable): // silent members are reported as such
+		return nil
+	case errors.Is(err, transport.ErrUnreachable):
+		p.Text, p.Advice = "no seed answers, so "+effect, "start the seeds, or repair the network"
+		p.Details, p.needsPeers = err.Error(), true
+	default:
+		p.Text, p.Advice = effect+", because discovery fails", "repair it, or correct the seeds"
+		p = p.withError(err)
+	}
+	return []Problem{p}
+}
+
+// Leases returns the problems of the periodic jobs of a process.
+func Leases(s lease.Stats) (problems []Problem) {
+	for _, job := range s.Overdue {
+		text := fmt.Sprintf("the job %s is %s overdue (%s)", adminapi.Name(job.Name), adminapi.Age(job.Late), job.Reason)
+		advice := "see the log of " + adminapi.Name(cmp.Or(job.Holder, "this node"))
+		problems = append(problems, Problem{Kind: JobOverdue, Text: text, Advice: advice, needsLeader: true})
+	}
+	return problems
+}
+
+// UnlistedLeases returns the problem that the group of the leases has not answered.
+func UnlistedLeases(err error) Problem {
+	return Problem{Kind: StatusUnknown, Text: "the leases cannot be listed", Advice: "check their Raft group", Details: err.Error(), needsLeader: true}
+}

@@ -1,0 +1,70 @@
+package diagnose
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/parley-go/parley/cache"
+	"github.com/parley-go/parley/crdt/replicate"
+	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/pbft"
+)
+
+// This file has the problems of caches, replicated values and PBFT groups.
+
+// Cache returns the problems of a cache.
+func Cache(s cache.Stats) []Problem {
+	var failures peerFailures
+	for _, member := range slices.Sorted(maps.Keys(s.Unreachable)) {
+		failures.addSilent(member, s.Unreachable[member])
+	}
+	return failures.all()
+}
+
+// Replicated returns the problems of a store of CRDTs.
+func Replicated(s replicate.Status) (problems []Problem) {
+	var failures peerFailures
+	for _, p := range s.Peers {
+		if p.Err != nil {
+			failures.add(p.Name, p.Err)
+		}
+	}
+	if s.Err != nil {
+		p := Problem{Kind: StorageFailed, Text: "the store does not save its values", Advice: "see its log, and check its disk"}
+		problems = append(diskProblems("", 0, 0, s.Err), p.withError(s.Err))
+	} else if !s.Ready {
+		problems = append(problems, Problem{Kind: NotReady, Text: "this node has not caught up with a peer yet", dependsOn: failures.silent})
+	}
+	if n := len(s.Undecodable); n > 0 { // their names are keys of the store, which the status does not show
+		text := fmt.Sprintf("this node cannot decode %s: see Status.Undecodable", adminapi.Count(n, "value"))
+		problems = append(problems, Problem{Kind: DataDamaged, Text: text})
+	}
+	return append(problems, failures.all()...)
+}
+
+// PBFT returns the problems of a node of package pbft.
+func PBFT(s pbft.Status, peers []pbft.PeerStatus) []Problem {
+	var failures peerFailures
+	for _, p := range peers {
+		if p.Silent != "" {
+			failures.addSilent(p.Name, p.Silent)
+		}
+		if p.Rejected != "" {
+			failures.problems = append(failures.problems, unhealthyMember(p.Name, "", "this node rejects its messages: "+p.Rejected))
+		}
+	}
+	problems := failures.all()
+	if s.Warning != "" && len(problems) == 0 { // otherwise it repeats the peers
+		problems = append(problems, Problem{Kind: MemberUnhealthy, Text: s.Warning})
+	}
+	if s.Problem == "" && s.Ready {
+		return problems
+	}
+	p := Problem{Kind: NoProgress, Text: cmp.Or(s.Problem, "the node has not caught up"), NotReady: !s.Ready}
+	if tolerated := len(peers) / 3; len(failures.silent) > tolerated {
+		p.dependsOn = failures.silent
+	}
+	return append(problems, p)
+}

@@ -1,0 +1,152 @@
+package diagnose
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
+
+	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/tcp"
+)
+
+// The module metrics/prometheus causes each kind of problem in real parts.
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+func in(part string, problems []Problem) []Problem {
+	for i := range problems {
+		problems[i].Part = part
+	}
+	return problems
+}
+
+// shown returns the problems of some parts as people see them, without the details.
+func shown(parts ...[]Problem) (lines []string) {
+	var all []Problem
+	for _, problems := range parts {
+		all = append(all, problems...)
+	}
+	for _, p := range (&adminapi.Status{Problems: Fold(all)}).View(0).Problems {
+		lines = append(lines, fmt.Sprintf("%s %s: %s", p.Severity, p.Part, p.Text))
+		for _, consequence := range p.Consequences {
+			lines = append(lines, "-> "+consequence)
+		}
+	}
+	return lines
+}
+
+// leaderless returns the problems of node a, which misses the voters b and c.
+func leaderless(reason string, silent ...string) []Problem {
+	status := raft.Status{Node: "a", Membership: raft.Membership{Voters: []string{"a", "b", "c"}}, Missing: []string{"b", "c"}, NoLeaderReason: reason}
+	health := &raft.Health{}
+	for _, name := range silent {
+		health.Members = append(health.Members, raft.MemberHealth{Node: name, Voter: true, Silent: true, Problem: "the node does not answer"})
+	}
+	return Raft(RaftFacts{Status: status, Health: health})
+}
+
+func TestTheCauseComesFirstAndOnce(t *testing.T) {
+	dns := errors.Join(&net.DNSError{Name: "nodes", Err: "no such host"})
+	require.Equal(t, []string{
+		"error members: DNS does not resolve nodes, so this node cannot find the others: repair DNS, or correct the seeds",
+		"-> state, lease: no leader: voters are missing",
+		"-> members: this node has not joined the cluster",
+		"-> state, lease: b, c do not answer",
+	}, shown(in("state", leaderless("voters are missing", "b", "c")), in("lease", leaderless("voters are missing", "b", "c")),
+		in("members", Gossip(gossip.Status{DiscoverErr: dns}, false))))
+}
+
+func TestAProblemIsNotFoldedUnderWhatDoesNotExplainIt(t *testing.T) {
+	dns := &net.DNSError{Name: "nodes", Err: "no such host"}
+	require.Equal(t, []string{
+		"error state: no leader: c has a new disk",
+		"warning members: DNS does not resolve nodes, so a node that restarts cannot find the others: repair DNS, or correct the seeds",
+		"warning state, members: b does not answer: start it, or repair the network",
+	}, shown(in("state", leaderless("c has a new disk", "b")),
+		in("members", Gossip(gossip.Status{Joined: true, DiscoverErr: dns, Failed: []string{"b"}}, true))))
+}
+
+func TestTheSentenceHasTheOriginalErrorAndTheDetailsHaveTheChain(t *testing.T) {
+	err := fmt.Errorf("%w: saving: %w", raft.ErrFailed, &fs.PathError{Op: "write", Path: "/data/1.log", Err: syscall.ENOSPC})
+	problems := Raft(RaftFacts{Status: raft.Status{Node: "a", Failure: err}})
+	require.Equal(t, []string{
+		"error state: the disk of a has no space left: enlarge the volume, or delete files of other programs",
+		"-> state: this node has stopped (" + syscall.ENOSPC.Error() + ")",
+	}, shown(in("state", problems)))
+	require.Equal(t, err.Error(), problems[1].Details)
+	require.Error(t, RestartError(problems))
+
+	explained := fmt.Errorf("%w: entry 5 has a wrong checksum", fs.ErrInvalid)
+	require.Equal(t, explained.Error(), originalText(fmt.Errorf("wal: %w", explained)))
+	sameText := errors.New(syscall.ENOSPC.Error())
+	require.Empty(t, diskProblems("a", 0, 0, sameText), "a text decides nothing")
+}
+
+func TestLimitsOfFreeSpace(t *testing.T) {
+	const mib, gib = 1 << 20, 1 << 30
+	for total, limit := range map[uint64]uint64{100 * mib: 50 * mib, gib: 256 * mib, 20 * gib: gib, 1000 * gib: 5 * gib} {
+		require.Empty(t, diskProblems("a", limit, total, nil))
+		require.Equal(t, DiskLow, diskProblems("a", limit-1, total, nil)[0].Kind)
+		require.Equal(t, DiskFull, diskProblems("a", mib-1, total, nil)[0].Kind)
+	}
+	require.Empty(t, diskProblems("a", 0, 0, nil), "the space is unknown")
+}
+
+func TestTheClockThatDiffersFromMostIsWrong(t *testing.T) {
+	for want, clocks := range map[string]map[string]time.Duration{
+		"":                                       {"a": 0, "b": 5 * time.Second, "c": 0},
+		"the clock of a is 30 s behind b, c":     {"a": 0, "b": 30 * time.Second, "c": 30 * time.Second},
+		"the clock of c is 60 min ahead of a, b": {"a": 0, "b": 0, "c": time.Hour},
+		"the clock of a is 6 s behind b; the clock of b is 6 s ahead of a": {"a": 0, "b": 6 * time.Second},
+	} {
+		var texts []string
+		for _, p := range clockProblems(clocks) {
+			texts = append(texts, p.Text)
+		}
+		require.Equal(t, want, strings.Join(texts, "; "))
+	}
+}
+
+func TestAdviceForCertificates(t *testing.T) {
+	const day = 24 * time.Hour
+	now, refused := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC), errors.New("refused")
+	later := now.Add(30 * day)
+	require.Empty(t, Certificate(tcp.CertificateStatus{}, now), "without TLS")
+	require.Empty(t, Certificate(tcp.CertificateStatus{NotAfter: later, AuthorityNotAfter: later}, now))
+	for want, c := range map[string]tcp.CertificateStatus{
+		"this node ends in 29 days, on 2030-01-30 00:00 UTC: renew": {NotAfter: later.Add(-day), AuthorityNotAfter: later},
+		"the authority ends in 29 days":                             {NotAfter: later, AuthorityNotAfter: later.Add(-day)},
+		"fail: renew it":                                            {Problem: refused, NotAfter: now.Add(-day), AuthorityNotAfter: later},
+		"fail: replace the authority":                               {Problem: refused, NotAfter: now.Add(-day), AuthorityNotAfter: now.Add(-day)},
+		"fail: check the clock":                                     {Problem: refused, NotBefore: now.Add(day), NotAfter: later},
+		"fail: give the node its own files":                         {Problem: refused, WrongName: true, NotAfter: later},
+		"from the authority of the cluster":                         {Problem: refused, NotAfter: later},
+	} {
+		problems := Certificate(c, now)
+		require.Len(t, problems, 1)
+		require.Contains(t, problems[0].sentence(), want)
+		require.Equal(t, c.Problem != nil, problems[0].MustStay)
+	}
+}
+
+func TestEachKindIsExplained(t *testing.T) {
+	page, err := os.ReadFile("../../docs/problems.md")
+	require.NoError(t, err)
+	for i, info := range kinds {
+		require.Contains(t, string(page), "`"+info.kind+"`")
+		for _, cause := range info.causes {
+			require.Less(t, cause.rank(), i, "Fold looks for the cause of %s among the earlier kinds", info.kind)
+		}
+	}
+}

@@ -1,0 +1,90 @@
+// Package diagnose decides what is wrong with the parts of a node. The page, the command, the probes and
+// the metrics all get their problems here, so they cannot disagree.
+//
+// Each function takes what one part says about itself, and returns its problems. It decides by fields and
+// by errors.Is, never by a text. [Fold] then puts the consequences under their causes.
+package diagnose
+
+import (
+	"errors"
+	"strings"
+
+	"github.com/parley-go/parley/internal/adminapi"
+)
+
+// A Problem is something that an operator should know about one part.
+type Problem struct {
+	Kind    Kind
+	Part    string   // set by the caller
+	Nodes   []string // the members that have the problem, if it is about members
+	Text    string   // what is wrong
+	Advice  string   // what to do, if Text does not say it; it is shown only for a cause
+	Details string   // the whole errors
+
+	// What the problem means for the probes.
+	NeedsRestart bool // the part has stopped for good
+	NotReady     bool // the node must get no requests
+	MustStay     bool // the node could not return if it stopped now
+
+	// What the problem means for Fold.
+	cutsOff     bool     // this node cannot connect to any other
+	needsPeers  bool     // the problem follows from that, although its kind need not
+	dependsOn   []string // the problem follows from the problems of these members, if they all have one
+	needsLeader bool     // the problem follows from a Raft group without a leader
+}
+
+// RestartError returns the first problem that only a restart ends, or nil.
+func RestartError(problems []Problem) error {
+	return firstError(problems, func(p Problem) bool { return p.NeedsRestart })
+}
+
+// ReadyError returns the first problem that keeps requests from the node, or nil.
+func ReadyError(problems []Problem) error {
+	return firstError(problems, func(p Problem) bool { return p.NotReady })
+}
+
+func firstError(problems []Problem, matches func(Problem) bool) error {
+	for _, p := range problems {
+		if matches(p) {
+			return errors.New(p.sentence())
+		}
+	}
+	return nil
+}
+
+func (p Problem) sentence() string {
+	if p.Advice == "" {
+		return p.Text
+	}
+	return p.Text + ": " + p.Advice
+}
+
+// withError adds the original error to the text, and the whole chain of errors to the details.
+func (p Problem) withError(err error) Problem {
+	original := originalText(err)
+	p.Text += " (" + original + ")"
+	if original != err.Error() {
+		p.Details = err.Error()
+	}
+	return p
+}
+
+// originalText returns the text of an error without what its wrappers have put before it.
+func originalText(err error) string {
+	var wrapped []error
+	switch e := err.(type) {
+	case interface{ Unwrap() error }:
+		wrapped = []error{e.Unwrap()}
+	case interface{ Unwrap() []error }:
+		wrapped = e.Unwrap()
+	}
+	for _, inner := range wrapped {
+		if inner != nil && strings.HasSuffix(err.Error(), inner.Error()) {
+			return originalText(inner)
+		}
+	}
+	return adminapi.Shorten(err.Error(), maxQuoted)
+}
+
+// maxQuoted is the number of characters of an error that a sentence has at most.
+const maxQuoted = 200

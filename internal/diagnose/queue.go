@@ -1,0 +1,57 @@
+package diagnose
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/pubsub"
+)
+
+// Topics returns the problems of the topics of a broker. err is that of listing them.
+func Topics(topics []pubsub.Topic, err error) (problems []Problem) {
+	if err != nil {
+		return []Problem{Problem{Kind: StatusUnknown, Text: "the topics cannot be listed", Advice: "check the broker"}.withError(err)}
+	}
+	for _, t := range topics {
+		if t.Damage != "" {
+			problems = append(problems, Problem{
+				Kind: DataDamaged, Text: "topic " + t.Name + " is damaged", Advice: "stop the node, and run parley queue verify", Details: t.Damage,
+			})
+		}
+	}
+	return problems
+}
+
+// Group returns the problems of a group of consumers. s and err are the results of Broker.Status.
+func Group(topic, group string, s pubsub.Status, err error) (problems []Problem) {
+	subject := fmt.Sprintf("group %s of %s", group, topic)
+	add := func(kind Kind, text string) {
+		problems = append(problems, Problem{Kind: kind, Text: subject + " " + text})
+	}
+	cause := ""
+	if s.LastError != "" {
+		cause = "; the last error was: " + s.LastError
+	}
+	switch due := s.Unsettled() - s.Delayed; {
+	case errors.Is(err, pubsub.ErrNotFound): // deleted in the meantime
+		return nil
+	case err != nil:
+		add(StatusUnknown, "has no status: "+err.Error())
+		return problems
+	case s.DeadLettersFull:
+		add(QueueStopped, "has stopped at the limit of dead letters: redeliver or discard them"+cause)
+		return problems
+	case s.Consumers == 0 && due > 0:
+		add(QueueBehind, "has no consumer for "+adminapi.Count(due, "message"))
+	case s.WindowFull:
+		add(QueueBehind, "takes no more messages, because its window is full"+cause)
+	case s.Retrying > 0:
+		add(QueueBehind, "retries "+adminapi.Count(s.Retrying, "message")+cause)
+		cause = ""
+	}
+	if s.DeadLetters > 0 {
+		add(DeadLetters, "has "+adminapi.Count(s.DeadLetters, "dead letter")+cause)
+	}
+	return problems
+}

@@ -1,0 +1,193 @@
+package diagnose
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/raft"
+)
+
+// A RaftNode is a *raft.Node, or a type that embeds one.
+type RaftNode interface {
+	// These are the methods of raft.Node.
+	Status() raft.Status
+	Health(ctx context.Context) (raft.Health, error)
+	DiskSpace() (free, total uint64, err error)
+}
+
+// RaftFacts is what a Raft node says about itself and its group.
+type RaftFacts struct {
+	Status                raft.Status
+	FreeSpace, TotalSpace uint64 // of this node's disk; TotalSpace is 0 if they are unknown
+
+	Health    *raft.Health // nil if the members were not asked, or after HealthErr
+	HealthErr error
+}
+
+// ReadRaft returns what a node knows without asking another.
+func ReadRaft(node RaftNode) RaftFacts {
+	f := RaftFacts{Status: node.Status()}
+	if free, total, err := node.DiskSpace(); err == nil {
+		f.FreeSpace, f.TotalSpace = free, total
+	}
+	return f
+}
+
+// AskRaft is like ReadRaft, but also asks all members.
+func AskRaft(ctx context.Context, node RaftNode) RaftFacts {
+	health, err := node.Health(ctx)
+	f := ReadRaft(node)
+	if f.HealthErr = err; err == nil {
+		f.Health = &health
+	}
+	return f
+}
+
+// Raft returns the problems of a Raft group.
+func Raft(f RaftFacts) []Problem {
+	s, self := f.Status, []string{f.Status.Node}
+	problems := diskProblems(s.Node, f.FreeSpace, f.TotalSpace, errors.Join(s.Failure, s.SnapshotFailure))
+	if s.SnapshotFailure != nil && s.Failure == nil {
+		problems = append(problems, failedSnapshot(s.Node, s.SnapshotFailure))
+	}
+	switch {
+	case s.Failure != nil:
+		p := Problem{Kind: Stopped, Text: "this node has stopped", Advice: "remove the cause, and restart it", NeedsRestart: true, NotReady: true, dependsOn: self}
+		return append(problems, p.withError(s.Failure))
+	case !s.Membership.Contains(s.Node):
+		return append(problems, notAMember(s))
+	case errors.Is(f.HealthErr, raft.ErrClosed):
+		return append(problems, Problem{Kind: Stopped, Text: "this node is closed", NotReady: true})
+	case f.HealthErr != nil:
+		p := Problem{Kind: StatusUnknown, Text: "the health of the group is unknown"}
+		return append(problems, p.withError(f.HealthErr))
+	case f.Health == nil:
+		return append(problems, localRaftProblems(s)...)
+	}
+	return slices.Concat(problems, machineProblems(s.Node, f.Health.Members), groupProblems(s, f.Health))
+}
+
+func notAMember(s raft.Status) Problem {
+	return Problem{
+		Kind: NotMember, Text: "this node is not a member of the group", Advice: "add it with parley members add, or stop it", Details: s.NoLeaderReason, NotReady: true,
+	}
+}
+
+func failedSnapshot(node string, err error) Problem {
+	p := Problem{Kind: SnapshotFailed, Nodes: []string{node}, dependsOn: []string{node}}
+	p.Text, p.Advice = "the log of "+adminapi.Name(node)+" grows, because its snapshots fail", "check its disk and its state machine"
+	return p.withError(err)
+}
+
+// noLeader returns the problem of a group without a leader. silent are the voters that do not answer.
+func noLeader(s raft.Status, silent []string) Problem {
+	p := Problem{Kind: NoLeader, NotReady: true, dependsOn: s.Missing}
+	p.Text = "no leader: " + cmp.Or(s.NoLeaderReason, "no majority confirms one")
+	if i := strings.LastIndex(p.Text, "; "); i >= 0 { // the reason ends with what to do
+		p.Text, p.Advice = p.Text[:i], p.Text[i+2:]
+	}
+	if s.NoLeaderReason == "" && 2*len(silent) >= len(s.Membership.Voters) { // the node has not tried an election yet
+		p.dependsOn = silent
+	}
+	return p
+}
+
+// localRaftProblems returns the problems of a group that one node knows by itself.
+func localRaftProblems(s raft.Status) (problems []Problem) {
+	var silent []string
+	for _, p := range s.Peers {
+		if s.Role == raft.Leader && !p.Active {
+			silent = append(silent, p.Node)
+		}
+	}
+	if len(silent) > 0 {
+		problems = append(problems, silentMembers(silent, "", ""))
+	}
+	if s.BehindReason != "" {
+		problems = append(problems, unhealthyMember(s.Node, "", s.BehindReason))
+	}
+	if s.Leader == "" {
+		problems = append(problems, noLeader(s, nil))
+	}
+	return problems
+}
+
+// machineProblems returns the problems of the clocks of all members, and of the disks of the others.
+func machineProblems(self string, members []raft.MemberHealth) (problems []Problem) {
+	clocks := map[string]time.Duration{}
+	for _, m := range members {
+		if m.Release != "" { // otherwise nothing was measured
+			clocks[m.Node] = m.ClockOffset
+		}
+		if m.Node == self {
+			continue
+		}
+		problems = append(problems, diskProblems(m.Node, m.FreeSpace, m.TotalSpace, nil)...)
+		if m.SnapshotFailure != "" {
+			problems = append(problems, failedSnapshot(m.Node, errors.New(m.SnapshotFailure)))
+		}
+	}
+	return append(problems, clockProblems(clocks)...)
+}
+
+// maxWorkAge is how long work may wait on a member of a group without a leader before it is a problem of its own.
+const maxWorkAge = 3 * raft.DefaultElection
+
+// groupProblems returns the problems of the members as parts of the group, and those of the whole group.
+func groupProblems(s raft.Status, h *raft.Health) (problems []Problem) {
+	consequence := func(voter bool) string {
+		if voter && h.Leader != "" && h.FailureTolerance == 0 {
+			return ", so one more failure stops the group"
+		}
+		return ""
+	}
+	var silent, silentVoters, unhealthyVoters, details []string
+	for _, m := range h.Members {
+		if m.Voter && m.Problem != "" {
+			unhealthyVoters = append(unhealthyVoters, m.Node)
+		}
+		switch age := max(m.SaveAge, m.ApplyAge); {
+		case m.Silent:
+			silent, details = append(silent, m.Node), append(details, adminapi.Name(m.Node)+": "+m.Problem)
+			if m.Voter {
+				silentVoters = append(silentVoters, m.Node)
+			}
+		case m.Problem != "" && h.Leader != "":
+			problems = append(problems, unhealthyMember(m.Node, consequence(m.Voter), m.Problem))
+		case h.Leader == "" && age >= maxWorkAge: // its Problem only says that there is no leader
+			problems = append(problems, unhealthyMember(m.Node, "", "work has waited "+adminapi.Age(age)+" for its storage or its state machine"))
+		}
+	}
+	if len(silent) > 0 {
+		problems = append(problems, silentMembers(silent, consequence(len(silentVoters) > 0), strings.Join(details, "\n")))
+	}
+	problems = append(problems, brokenLinks(h.Unreachable, silent)...)
+	switch {
+	case h.Leader == "":
+		problems = append(problems, noLeader(s, silentVoters))
+	case h.FailureTolerance < 0:
+		problems = append(problems, Problem{Kind: NoQuorum, Text: "no majority of the voters is healthy", dependsOn: unhealthyVoters})
+	}
+	return problems
+}
+
+// brokenLinks returns one problem for each pair of voters that answer this node, but not each other.
+func brokenLinks(unreachable map[string][]string, silent []string) (problems []Problem) {
+	for _, from := range slices.Sorted(maps.Keys(unreachable)) {
+		for _, to := range unreachable[from] {
+			if slices.Contains(silent, to) || to < from && slices.Contains(unreachable[to], from) {
+				continue
+			}
+			text := fmt.Sprintf("%s cannot reach %s", adminapi.Name(from), adminapi.Name(to))
+			problems = append(problems, Problem{Kind: LinkBroken, Nodes: []string{from, to}, Text: text, Advice: "repair the network between them"})
+		}
+	}
+	return problems
+}
