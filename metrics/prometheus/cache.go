@@ -1,8 +1,12 @@
 package metrics
 
-import "github.com/parley-go/parley/cache"
+import (
+	"github.com/parley-go/parley/cache"
+	"github.com/parley-go/parley/internal/diagnose"
+)
 
 func writeCache(m sink, s cache.Stats) {
+	m.problems(diagnose.Cache(s))
 	m.counter("cache_hits_total", "Reads that were answered from this node's memory, also for other nodes.", s.Hits)
 	m.counter("cache_fetches_total", "Reads that this node has sent to another one.", s.Fetches)
 	m.counter("cache_loads_total", "Calls of Load.", s.Loads)

@@ -1,50 +1,23 @@
 package metrics
 
 import (
-	"github.com/parley-go/parley/gossip"
+	"time"
+
+	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/quorum"
-	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/tcp"
 )
 
-// This file has the metrics of the packages for clusters.
+// This file has the metrics of transports, quorum stores and gossip.
 
-func writeRaft(m sink, status raft.Status, s raft.Stats) {
-	m = m.with("group", status.Group)
-	m.flag("raft_leader", "1 if this node is the leader.", status.Role == "leader")
-	m.flag("raft_has_leader", "1 if this node knows a leader. If it is 0 on all nodes, no commands are applied.", status.Leader != "")
-	m.flag("raft_failed", "1 if the node has stopped because its storage or its state machine has failed.", status.Failure != nil)
-	m.gauge("raft_term", "The present term. It grows with each election.", float64(status.Term))
-	m.gauge("raft_last_index", "Index of the last entry in the log.", float64(status.Last))
-	m.gauge("raft_committed_index", "Index of the last entry that is known to be committed.", float64(status.Commit))
-	m.gauge("raft_applied_index", "Index of the last entry that the state machine has applied.", float64(status.Applied))
-	m.gauge("raft_uncommitted_bytes", "Entries that wait for disks and followers.", float64(status.Uncommitted))
-	m.gauge("raft_unapplied_bytes", "Committed entries that wait for the state machine.", float64(status.Unapplied))
-	if status.Role == "leader" {
-		for _, peer := range status.Peers {
-			m := m.with("peer", peer.Node)
-			m.flag("raft_peer_active", "1 if the follower has replied within the last election timeout. Only the leader has this metric.", peer.Active)
-			m.gauge("raft_peer_lag_entries", "Entries that the follower has not saved yet. Only the leader has this metric.", float64(status.Last-min(status.Last, peer.Match)))
-		}
-	}
-	m.counter("raft_elected_total", "How often this node became the leader.", s.Elected)
-	m.counter("raft_proposed_commands_total", "Commands that this node has added to the log as the leader.", s.Proposed)
-	m.counter("raft_forwarded_total", "Commands and reads that this node has forwarded to the leader.", s.Forwarded)
-	m.counter("raft_overloaded_commands_total", "Commands that were dropped because too many were waiting.", s.Overloaded)
-	m.counter("raft_applied_entries_total", "Entries that the state machine has applied.", s.Applied)
-	m.counter("raft_reads_total", "Reads that this node has confirmed as the leader.", s.Reads)
-	m.counter("raft_saves_total", "Writes to the storage.", s.Saves)
-	const snapshots = "Snapshots, by their source: own state, or copied from another node."
-	m.with("source", "own").counter("raft_snapshots_total", snapshots, s.Snapshots)
-	m.with("source", "copied").counter("raft_snapshots_total", snapshots, s.Fetched)
-	m.counter("raft_received_requests_total", "Requests from other nodes.", s.Requests)
-	m.counter("raft_refused_messages_total", "Messages with entries that were ignored because the state machine was too slow.", s.IgnoredAppends)
-	m.counter("raft_sent_messages_total", "Messages to other nodes.", s.Sent)
-	m.counter("raft_sent_bytes_total", "The size of the messages to other nodes.", s.SentBytes)
-	m.counter("raft_lost_messages_total", "Messages that the transport did not accept.", s.SendFailures)
-}
+const clockOffsetHelp = "How far the clock of the peer is ahead of that of this node, without what the round trip leaves uncertain."
 
-func writeTransport(m sink, s tcp.Stats) {
+func writeTransport(m sink, t tcpTransport) {
+	s := t.Stats()
+	m.problems(diagnose.Connections(s))
+	writeCertificate(m, t)
 	m.counter("transport_accepted_connections_total", "TCP connections that were accepted.", s.Accepted)
 	m.counter("transport_refused_connections_total", "TCP connections that were closed during the handshake, for example because of a wrong certificate.", s.Refused)
 	for _, p := range s.Peers {
@@ -52,14 +25,35 @@ func writeTransport(m sink, s tcp.Stats) {
 	}
 }
 
+func writeCertificate(m sink, t tcpTransport) {
+	withTLS, ok := t.(interface{ Certificate() tcp.CertificateStatus })
+	if !ok {
+		return
+	}
+	c, now := withTLS.Certificate(), time.Now
+	if t, ok := t.(transport.Transport); ok {
+		now = machine.Clock(t)
+	}
+	m.problems(diagnose.Certificate(c, now()))
+	if !c.NotAfter.IsZero() {
+		m.gauge("transport_certificate_end_timestamp_seconds", "When the certificate that the node uses ends.", float64(c.NotAfter.Unix()))
+	}
+	if !c.AuthorityNotAfter.IsZero() {
+		m.gauge("transport_authority_end_timestamp_seconds", "When the certificate of its authority ends.", float64(c.AuthorityNotAfter.Unix()))
+	}
+}
+
 func writePeer(m sink, p tcp.PeerStats) {
 	m.flag("transport_peer_connected", "1 if there is a connection to the peer.", p.Up)
-	m.gauge("transport_peer_round_trip_seconds", "Round-trip time of the last ping.", p.RTT.Seconds())
+	if p.RTT > 0 {
+		m.gauge("transport_peer_round_trip_seconds", "Round-trip time of the last ping.", p.RTT.Seconds())
+	}
 	m.gauge("transport_peer_queued_bytes", "Data that waits to be written.", float64(p.Queued))
 	m.gauge("transport_peer_running_calls", "Calls that wait for a response.", float64(p.CallsInFlight))
 	m.counter("transport_peer_connections_total", "Connections, made by either side.", p.Connects)
 	m.counter("transport_peer_dial_failures_total", "Failed attempts to connect.", p.DialFailures)
 	m.counter("transport_peer_overflows_total", "Messages and calls that were refused because a limit was reached.", p.Overflows)
+	m.counter("transport_peer_denied_total", "Messages and calls of the peer that Config.Allow has refused.", p.Denied)
 	m.counter("transport_peer_dropped_messages_total", "Messages that could not be sent or had no handler, and responses that came too late.", p.Dropped)
 	for _, d := range []struct {
 		direction                            string
@@ -76,7 +70,16 @@ func writePeer(m sink, p tcp.PeerStats) {
 	}
 }
 
-func writeQuorum(m sink, status quorum.Status, s quorum.Stats) {
+func writeQuorum(m sink, status diagnose.QuorumFacts, s quorum.Stats) {
+	m.problems(diagnose.Quorum(status))
+	for _, p := range status.Peers {
+		m := m.with("peer", p.Node)
+		m.flag("quorum_peer_reachable", "1 if the peer has answered in the last round of repair.", p.Reachable)
+		if p.ClockKnown {
+			m.gauge("quorum_peer_clock_offset_seconds", clockOffsetHelp, p.ClockOffset.Seconds())
+		}
+	}
+	m.gauge("quorum_copied_ratio", "Estimated share of its keys that the node has copied, from 0 to 1.", status.Progress)
 	m.flag("quorum_ready", "1 if the node has recovered and counts for reads.", status.Ready)
 	m.with("operation", "read").counter("quorum_operations_total", "Reads and writes.", s.Reads)
 	m.with("operation", "write").counter("quorum_operations_total", "Reads and writes.", s.Writes)
@@ -101,7 +104,13 @@ func writeQuorum(m sink, status quorum.Status, s quorum.Stats) {
 	m.gauge("quorum_background_operations", "Operations that continue in the background.", float64(s.Background))
 }
 
-func writeGossip(m sink, s gossip.Status) {
+func writeGossip(m sink, cluster gossipCluster) {
+	s := cluster.Status()
+	hasQuorum := 2*s.Members > s.Size
+	if c, ok := cluster.(interface{ HasQuorum() bool }); ok {
+		hasQuorum = c.HasQuorum()
+	}
+	m.problems(diagnose.Gossip(s, hasQuorum))
 	m.gauge("gossip_members", "Members of the cluster, this node included.", float64(s.Members))
 	m.gauge("gossip_suspected_members", "Members that do not answer, and can still refute that they have failed.", float64(len(s.Suspected)))
 	m.gauge("gossip_failed_members", "Members that have failed.", float64(len(s.Failed)))

@@ -2,6 +2,7 @@ package metrics_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"flag"
 	"hash/crc32"
@@ -84,6 +85,19 @@ func (l leader) Status() raft.Status {
 	return s
 }
 
+func (leader) DiskSpace() (free, total uint64, err error) { return 1 << 30, 1 << 31, nil }
+
+func (leader) Health(context.Context) (h raft.Health, _ error) {
+	h.Members = []raft.MemberHealth{{Node: "measured", Release: "v1", ClockOffset: time.Second}, {Node: "silent"}}
+	return h, nil
+}
+
+type withTLS struct{ stats[tcp.Stats] }
+
+func (withTLS) Certificate() tcp.CertificateStatus {
+	return tcp.CertificateStatus{NotAfter: time.Unix(5e9, 0), AuthorityNotAfter: time.Unix(6e9, 0)}
+}
+
 type backends struct{ stats[lb.Stats] }
 
 func (backends) Backends() iter.Seq[lb.Status] {
@@ -146,7 +160,7 @@ func TestAllMetrics(t *testing.T) {
 	c := metrics.New()
 	require.NoError(t, c.Add("service",
 		stats[breaker.Stats]{}, stats[breaker.BulkheadStats]{}, backends{}, stats[retry.BudgetStats]{}, stats[retry.DeduplicateStats]{},
-		stats[ratelimit.KeyedStats]{}, stats[shared.Stats]{}, leader{}, stats[tcp.Stats]{}, status[quorum.Status, quorum.Stats]{},
+		stats[ratelimit.KeyedStats]{}, stats[shared.Stats]{}, leader{}, withTLS{}, status[quorum.Status, quorum.Stats]{},
 		status[gossip.Status, struct{}]{}, subscription{}, fixedLog{},
 	))
 	require.NoError(t, c.Add("other", keyed, redisLimit{}, stats[breaker.AdaptiveStats]{}, connections{balancer}))

@@ -15,6 +15,15 @@
 // The names of all metrics begin with parley_, and their label "name" is the name given to Add.
 // The file dashboard.json is a dashboard for Grafana with the metrics that explain an incident.
 //
+// # Problems and alerts
+//
+// parley_problem has a series for each problem that package admin would show for the same parts, with
+// the labels "kind", "severity" and, if the problem is about one, "member". The file alerts.yml has a rule for
+// each kind, with a link to its runbook. Add it to rule_files in the configuration of Prometheus.
+//
+// To find silent members and wrong clocks, each scrape calls Health on a Raft node, and on the first 16
+// groups of a host. That takes up to 3 s while a member is down. Other groups report what they know by themselves.
+//
 // # Latency
 //
 // Most metrics come from the Stats and Status methods of the packages, which are read for each scrape
@@ -26,10 +35,13 @@
 //
 // # What to know
 //
+// A value that was not measured has no series, such as the latency of a backend under round robin.
+//
 // There are some metrics for each backend of a balancer and for each peer of a node. With thousands of
 // them, drop the metrics that begin with parley_lb_backend_ and parley_transport_peer_ in the scrape
 // configuration.
 //
 // A breaker.Keyed has the counters of a Breaker, summed over its keys, with the label keyed="true". If its
 // keys are strings, parley_breaker_key_state names up to 100 that are open and 100 that are half-open.
+// With other keys, it has neither that metric nor parley_problem.
 package metrics

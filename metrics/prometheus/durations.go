@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -55,6 +56,16 @@ type storage struct {
 func (s *storage) Save(b raft.Batch) error {
 	defer observe(s.save, time.Now())
 	return s.Storage.Save(b)
+}
+
+// DiskSpace lets raft.Node.DiskSpace reach the wrapped storage.
+func (s *storage) DiskSpace() (free, total uint64, err error) {
+	if disk, ok := s.Storage.(interface {
+		DiskSpace() (uint64, uint64, error)
+	}); ok {
+		return disk.DiskSpace()
+	}
+	return 0, 0, errors.ErrUnsupported
 }
 
 func (s *storage) CreateSnapshot(info raft.SnapshotInfo) (raft.SnapshotWriter, error) {

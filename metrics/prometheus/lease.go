@@ -1,11 +1,16 @@
 package metrics
 
-import "github.com/parley-go/parley/raft/lease"
+import (
+	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/raft"
+)
 
 // maxLeadingSeries limits the series that have the name of a lease as a label.
 const maxLeadingSeries = 1000
 
-func writeLeases(m sink, s lease.Stats) {
+func writeLeases(m sink, l leases) {
+	s := l.Stats()
+	m.problems(diagnose.Leases(s))
 	m.gauge("lease_held", "Leases that this process holds.", float64(s.Held))
 	m.gauge("lease_waiting_calls", "Calls of this process that wait for a lease.", float64(s.Waiting))
 	m.counter("lease_acquired_total", "Leases that this process has got.", s.Acquired)
@@ -17,7 +22,10 @@ func writeLeases(m sink, s lease.Stats) {
 			m.with("lease", name).flag("lease_leader", "1 while this process holds the lease through Lead. Only the first 1,000 names have this metric.", true)
 		}
 	}
-	const onlyInGroup = " It is 0 on nodes outside of the group."
+	if l, ok := l.(interface{ Node() *raft.Node }); ok && l.Node() == nil {
+		return
+	}
+	const onlyInGroup = " Only the nodes of the group have this metric."
 	m.gauge("lease_group_sessions", "Processes that use the group."+onlyInGroup, float64(s.GroupSessions))
 	m.gauge("lease_group_held", "Leases that all processes hold."+onlyInGroup, float64(s.GroupHeld))
 	m.gauge("lease_group_waiting_calls", "Calls of all processes that wait for a lease."+onlyInGroup, float64(s.GroupWaiting))

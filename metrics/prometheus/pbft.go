@@ -1,13 +1,22 @@
 package metrics
 
-import "github.com/parley-go/parley/pbft"
+import (
+	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/pbft"
+)
 
 type pbftNode interface {
 	Status() pbft.Status
 	Stats() pbft.Stats
 }
 
-func writePBFT(m sink, status pbft.Status, s pbft.Stats) {
+func writePBFT(m sink, node pbftNode) {
+	status, s := node.Status(), node.Stats()
+	var peers []pbft.PeerStatus
+	if n, ok := node.(interface{ Peers() []pbft.PeerStatus }); ok {
+		peers = n.Peers()
+	}
+	m.problems(diagnose.PBFT(status, peers))
 	m.flag("pbft_ready", "1 if the node has caught up since its start, and votes.", status.Ready)
 	m.flag("pbft_problem", "1 if Status names a problem.", status.Problem != "")
 	m.gauge("pbft_view", "Primaries that the node has given up on for the next batch.", float64(status.View))

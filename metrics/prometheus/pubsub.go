@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/parley-go/parley/internal/diagnose"
 	"github.com/parley-go/parley/pubsub"
 )
 
@@ -29,6 +30,7 @@ func writeLog(m sink, log pubsubLog) {
 	groups := Groups{log, map[string][]string{}}
 	for _, topic := range log.Topics() {
 		m := m.with("topic", topic.Name)
+		m.problems(diagnose.Topics([]pubsub.Topic{topic}, nil))
 		m.counter("pubsub_topic_appended_messages_total", "Messages that were appended since the topic was created.", uint64(topic.Next-1))
 		m.gauge("pubsub_topic_stored_messages", "Messages that retention has not deleted.", float64(topic.Next-topic.First))
 		m.gauge("pubsub_topic_size_bytes", "The size of the topic.", float64(topic.Bytes))
@@ -47,6 +49,7 @@ func (g Groups) write(m sink) {
 			for _, group := range slices.Compact(slices.Sorted(slices.Values(groups))) {
 				m := m.with("topic", topic).with("group", group)
 				status, err := g.Broker.Status(ctx, topic, group)
+				m.problems(diagnose.Group(topic, group, status, err))
 				m.flag("pubsub_group_up", "1 if the broker has reported the status of the group. Otherwise the group has no other metrics.", err == nil)
 				if err == nil {
 					writeGroup(m, status)

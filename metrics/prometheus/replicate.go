@@ -1,6 +1,9 @@
 package metrics
 
-import "github.com/parley-go/parley/crdt/replicate"
+import (
+	"github.com/parley-go/parley/crdt/replicate"
+	"github.com/parley-go/parley/internal/diagnose"
+)
 
 type replicatedStore interface {
 	Status() replicate.Status
@@ -8,6 +11,7 @@ type replicatedStore interface {
 }
 
 func writeReplicate(m sink, status replicate.Status, s replicate.Stats) {
+	m.problems(diagnose.Replicated(status))
 	m.flag("replicate_ready", "Whether the node has caught up since it started.", status.Ready)
 	m.flag("replicate_failed", "Whether the store has stopped, or its last snapshot has failed.", status.Err != nil)
 	m.gauge("replicate_values", "Values that are not deleted.", float64(s.Values))
@@ -26,6 +30,8 @@ func writeReplicate(m sink, status replicate.Status, s replicate.Stats) {
 	for _, p := range status.Peers {
 		m := m.with("peer", p.Name)
 		m.flag("replicate_peer_failing", "Whether the last repair from the peer has failed.", p.Err != nil)
-		m.gauge("replicate_peer_caught_up_timestamp_seconds", "The node has all that the peer had at this time.", float64(max(0, p.CaughtUp.Unix())))
+		if !p.CaughtUp.IsZero() {
+			m.gauge("replicate_peer_caught_up_timestamp_seconds", "The node has all that the peer had at this time.", float64(p.CaughtUp.Unix()))
+		}
 	}
 }

@@ -1,0 +1,197 @@
+# Alert rules for Prometheus. Add this file to rule_files.
+#
+# Each kind of problem that "parley status" shows has one rule. An alert is critical if the problem
+# is an error. One cause can fire several alerts: "parley status" on the instance puts the cause first.
+#
+# A process that is down has no metrics, so keep your own alert on up == 0.
+groups:
+  - name: parley
+    rules:
+      - alert: ParleyCertificateInvalid
+        expr: max without (source, severity, group) (parley_problem{kind="certificate_invalid"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Peers refuse the certificate of {{ $labels.instance }}, so new connections fail."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-certificate-is-invalid-or-ends-soon
+
+      - alert: ParleyCertificateNeedsAttention
+        expr: max without (source, severity, group) (parley_problem{kind=~"certificate_expiring|certificate_unreadable"})
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} ends within 30 days, or its files cannot be loaded."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-certificate-is-invalid-or-ends-soon
+
+      - alert: ParleyDiskFull
+        expr: max without (source, severity, group) (parley_problem{kind="disk_full"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "The disk of {{ or $labels.member $labels.instance }} has no space left."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-disk-is-full-or-almost-full
+
+      - alert: ParleyDiskLow
+        expr: max without (source, severity, group) (parley_problem{kind="disk_low"})
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The disk of {{ or $labels.member $labels.instance }} is almost full."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-disk-is-full-or-almost-full
+
+      - alert: ParleyPartStopped
+        expr: max without (source, severity, group) (parley_problem{kind=~"stopped|storage_failed"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} on {{ $labels.instance }} has stopped, or cannot save."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-part-has-stopped-or-cannot-save
+
+      - alert: ParleySnapshotsFail
+        expr: max without (source, severity, group) (parley_problem{kind="snapshot_failed"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The snapshots of {{ $labels.member }} fail, so its log grows."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#snapshots-fail
+
+      - alert: ParleyDiscoveryFails
+        expr: max without (source, severity, group) (parley_problem{kind="discovery_failed"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.name }} on {{ $labels.instance }} cannot look up its seeds or its backends."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#discovery-fails
+
+      - alert: ParleyClockWrong
+        expr: max without (source, severity, group) (parley_problem{kind="clock_skew"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clock of {{ $labels.member }} differs from those of the other members."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-clock-is-wrong
+
+      - alert: ParleyOtherCluster
+        expr: max without (source, severity, group) (parley_problem{kind="other_cluster"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} has the data of another cluster than its peers."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/quorum-operations.md#return-the-disks-after-an-empty-start
+
+      - alert: ParleyDataDamaged
+        expr: max without (source, severity, group) (parley_problem{kind="data_damaged"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} on {{ $labels.instance }} has data that it cannot read."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#data-is-damaged
+
+      - alert: ParleyMemberUnreachable
+        expr: max without (source, severity, group) (parley_problem{kind=~"member_silent|link_broken|handshake_refused"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.member }} is down, or a link to it fails."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-member-does-not-answer
+
+      - alert: ParleyMemberUnhealthy
+        expr: max without (source, severity, group) (parley_problem{kind=~"member_unhealthy|not_ready"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ or $labels.member $labels.instance }} runs, but {{ $labels.name }} cannot rely on it."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-member-is-unhealthy-or-not-ready
+
+      - alert: ParleyNoLeader
+        expr: max without (source, severity, group) (parley_problem{kind="no_leader"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "A Raft group of {{ $labels.name }} has no leader, as {{ $labels.instance }} sees it."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/raft-operations.md#if-there-is-no-leader
+
+      - alert: ParleyNoQuorum
+        expr: max without (source, severity, group) (parley_problem{kind=~"no_quorum|no_progress"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Too few members of {{ $labels.name }} work, as {{ $labels.instance }} sees it."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#too-few-members-work
+
+      - alert: ParleyMembershipChangeUnfinished
+        expr: max without (source, severity, group) (parley_problem{kind=~"not_member|keys_moving"})
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "A change of the members of {{ $labels.name }} has not ended on {{ $labels.instance }}."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-change-of-members-does-not-end
+
+      - alert: ParleyJobOverdue
+        expr: max without (source, severity, group) (parley_problem{kind="job_overdue"})
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A periodic job of {{ $labels.name }} is overdue."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-job-is-overdue
+
+      - alert: ParleyCheckFails
+        expr: max without (source, severity, group) (parley_problem{kind=~"check_failed|status_unknown"})
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} on {{ $labels.instance }} fails its check, or does not say how it is."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-check-fails-or-a-part-does-not-answer
+
+      - alert: ParleyQueueStopped
+        expr: max without (source, severity) (parley_problem{kind="queue_stopped"})
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: "Group {{ $labels.group }} of {{ $labels.topic }} has stopped at the limit of dead letters."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/queues.md#dead-letters
+
+      - alert: ParleyQueueBehind
+        expr: max without (source, severity) (parley_problem{kind=~"queue_behind|dead_letters"})
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Group {{ $labels.group }} of {{ $labels.topic }} does not keep up, or has dead letters."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/queues.md#when-a-group-is-behind
+
+      - alert: ParleyNoBackends
+        expr: max without (source, severity, group) (parley_problem{kind="no_backends"})
+        for: 2m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.name }} on {{ $labels.instance }} has too few backends that can get calls."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#calls-to-another-service-fail
+
+      - alert: ParleyCallsFail
+        expr: max without (source, severity, group) (parley_problem{kind=~"breaker_open|backends_unhealthy"})
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "Calls of {{ $labels.instance }} to {{ $labels.name }} fail."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#calls-to-another-service-fail

@@ -1,0 +1,106 @@
+package metrics_test
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"go.yaml.in/yaml/v3"
+
+	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/diagnose"
+)
+
+type rule struct {
+	Alert, Expr         string
+	For                 time.Duration
+	Labels, Annotations map[string]string
+}
+
+func readRules(t *testing.T) []rule {
+	file, err := os.ReadFile("alerts.yml")
+	require.NoError(t, err)
+	var rules struct{ Groups []struct{ Rules []rule } }
+	require.NoError(t, yaml.Unmarshal(file, &rules))
+	return rules.Groups[0].Rules
+}
+
+// kinds returns the kinds of problems that the expression of a rule selects.
+func (r rule) kinds() []string {
+	return strings.Split(regexp.MustCompile(`kind=~?"(.*?)"`).FindStringSubmatch(r.Expr)[1], "|")
+}
+
+func TestEachKindOfProblemHasOneRuleWithItsSeverity(t *testing.T) {
+	got, want := map[string]string{}, map[string]string{}
+	for _, r := range readRules(t) {
+		for _, kind := range r.kinds() {
+			require.NotContains(t, got, kind)
+			got[kind] = r.Labels["severity"]
+		}
+	}
+	for _, kind := range diagnose.Kinds() {
+		want[string(kind)] = map[adminapi.Severity]string{adminapi.Error: "critical", adminapi.Warning: "warning"}[kind.Severity()]
+	}
+	require.Equal(t, want, got)
+}
+
+func TestEachRuleLinksToASectionOfARunbook(t *testing.T) {
+	for _, r := range readRules(t) {
+		link, ours := strings.CutPrefix(r.Annotations["runbook_url"], "https://github.com/parley-go/parley/blob/main/")
+		require.True(t, ours, r.Alert)
+		path, anchor, _ := strings.Cut(link, "#")
+		page, err := os.ReadFile(filepath.Join("../..", path))
+		require.NoError(t, err, r.Alert)
+		var anchors []string
+		for _, heading := range regexp.MustCompile(`(?m)^#+ (.*)`).FindAllStringSubmatch(string(page), -1) {
+			words := regexp.MustCompile(`[^\w -]`).ReplaceAllString(strings.ToLower(heading[1]), "")
+			anchors = append(anchors, strings.ReplaceAll(words, " ", "-"))
+		}
+		require.Contains(t, anchors, anchor, r.Alert)
+	}
+}
+
+// ruleTest is one test for promtool. The problem begins in minute 1, and ends two minutes after the rule
+// has fired. No other rule may fire.
+const ruleTest = `
+  - name: %[1]s
+    interval: 1m
+    input_series:
+      - series: parley_problem{instance="a:8080", name="stock", source="raft", group="state", member="b", severity="error", kind="%[1]s"}
+        values: _ 1x%[5]d stale
+    promql_expr_test:
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: %[3]dm, exp_samples: []}
+      - {expr: 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: %[4]dm, exp_samples: [{labels: '{alertname="%[2]s"}', value: 1}]}
+      - {expr: 'ALERTS', eval_time: %[6]dm, exp_samples: []}
+`
+
+func TestEachRuleFiresAndClears(t *testing.T) {
+	promtool, err := exec.LookPath("promtool")
+	if err != nil && os.Getenv("CI") == "" {
+		t.Skip("this test needs promtool, which Debian has in the package prometheus")
+	}
+	require.NoError(t, err)
+	rules, err := filepath.Abs("alerts.yml")
+	require.NoError(t, err)
+	var tests strings.Builder
+	fmt.Fprintf(&tests, "rule_files: [%q]\nevaluation_interval: 1m\ntests:", rules)
+	for _, r := range readRules(t) {
+		wait := int(r.For / time.Minute)
+		for _, kind := range r.kinds() {
+			fmt.Fprintf(&tests, ruleTest, kind, r.Alert, wait, wait+1, wait+1, wait+3)
+		}
+	}
+	path := filepath.Join(t.TempDir(), "tests.yml")
+	require.NoError(t, os.WriteFile(path, []byte(tests.String()), 0o600))
+	for _, args := range [][]string{{"check", "rules", rules}, {"test", "rules", path}} {
+		out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput()
+		require.NoError(t, err, "%s", out)
+		t.Logf("%s", out)
+	}
+}
