@@ -35,7 +35,8 @@ type command struct {
 	Item   string `json:"item"`
 	Change int64  `json:"change"`
 	// Slot is the time slot of a delivery, in Unix seconds. If a node crashes at the end of a job,
-	// another one repeats the job. The slot lets Apply ignore the second command.
+	// another one repeats the job. The slot lets Apply ignore the second command. If most clocks
+	// of the cluster were ahead, Apply refuses deliveries until that time comes, and the job logs it.
 	Slot int64 `json:"slot,omitempty"`
 }
 
