@@ -22,15 +22,15 @@ func TestRecoverIsAdvisedOnlyIfAMajorityHasNewDisks(t *testing.T) {
 		t.Run(test.voters+", down: "+test.down+", wiped: "+test.wiped, func(t *testing.T) {
 			s := newScript(t)
 			s.doAll("new " + test.voters + "\nrun 5s")
-			for _, name := range strings.Fields(test.down + " " + test.wiped) {
+			for name := range strings.FieldsSeq(test.down + " " + test.wiped) {
 				s.do("crash " + name)
 			}
 			s.do("run 3s")
-			for _, name := range strings.Fields(test.wiped) {
+			for name := range strings.FieldsSeq(test.wiped) {
 				s.do("wipe " + name)
 			}
 			s.do("run 10s")
-			for _, name := range strings.Fields(test.voters) {
+			for name := range strings.FieldsSeq(test.voters) {
 				if !strings.Contains(test.down, name) {
 					reason := s.core(name).NoLeaderReason()
 					require.NotEmpty(t, reason, name)
