@@ -63,8 +63,9 @@ type BudgetConfig struct {
 // unit is one retry in fixed-point numbers.
 const unit = 1 << 32
 
-// NewBudget returns a budget that has earned no retries yet. If a field of config is
-// invalid, it returns an error that matches ErrInvalid.
+// NewBudget returns a budget that begins with Burst retries, so that a new client survives a
+// server that is already down. With DisableMinimum it begins with none. If a field of config is
+// invalid, NewBudget returns an error that matches ErrInvalid.
 func NewBudget(config BudgetConfig) (*Budget, error) {
 	c, check := config, validate.New(ErrInvalid, "BudgetConfig")
 	c.Ratio = cmp.Or(c.Ratio, 0.1)
@@ -87,6 +88,7 @@ func NewBudget(config BudgetConfig) (*Budget, error) {
 		burst:              c.Burst,
 	}
 	if !c.DisableMinimum {
+		b.earned = int64(c.Burst) * unit
 		const longest = 30 * 24 * time.Hour // keeps the products below from overflowing
 		b.interval = time.Duration(math.Ceil(min(float64(time.Second)/c.MinPerSecond, float64(longest))))
 		b.maxTimeCredits = int(max(c.MinPerSecond, 1))

@@ -49,6 +49,18 @@ func TestBudgetEarnsTheRatioUpToBurst(t *testing.T) {
 	}
 }
 
+func TestNewBudgetBeginsWithItsBurst(t *testing.T) {
+	require.Equal(t, 7, takeAll(newBudget(t, retry.BudgetConfig{Burst: 7}), time.Now()))
+	require.Zero(t, takeAll(newBudget(t, retry.BudgetConfig{Burst: 7, DisableMinimum: true}), time.Now()))
+}
+
+// newSpentBudget returns a budget that has spent its Burst, and has all of MinPerSecond left.
+func newSpentBudget(t *testing.T, config retry.BudgetConfig) *retry.Budget {
+	b := newBudget(t, config)
+	takeAll(b, time.Now().Add(-time.Hour))
+	return b
+}
+
 func TestBudgetAllowsTheMinimumWithoutOperations(t *testing.T) {
 	begin := time.Now()
 	for _, c := range []struct {
@@ -61,7 +73,7 @@ func TestBudgetAllowsTheMinimumWithoutOperations(t *testing.T) {
 		{0.25, []int{1, 0, 0, 1}},
 		{1e4, []int{1e4, 1e4, 1e4, 1e4}},
 	} {
-		b := newBudget(t, retry.BudgetConfig{MinPerSecond: c.minPerSecond})
+		b := newSpentBudget(t, retry.BudgetConfig{MinPerSecond: c.minPerSecond})
 		for i, at := range []time.Duration{time.Millisecond, 1001 * ms, 2002 * ms, 10 * time.Second} {
 			require.InDelta(t, c.wants[i], takeAll(b, begin.Add(at)), 0.5, "minimum %v at %v", c.minPerSecond, at)
 		}
@@ -94,8 +106,8 @@ func TestAllowNAllowsAllOrNone(t *testing.T) {
 	require.True(t, b.AllowN(now, -1))
 	require.True(t, b.AllowN(now, 4))
 	require.False(t, b.AllowN(now, 1))
-	require.False(t, newBudget(t, retry.BudgetConfig{MinPerSecond: 3}).AllowN(now, 4))
-	require.True(t, newBudget(t, retry.BudgetConfig{MinPerSecond: 3}).AllowN(now, 3))
+	require.False(t, newSpentBudget(t, retry.BudgetConfig{MinPerSecond: 3}).AllowN(now, 4))
+	require.True(t, newSpentBudget(t, retry.BudgetConfig{MinPerSecond: 3}).AllowN(now, 3))
 }
 
 func TestBudgetIgnoresTimesInThePast(t *testing.T) {
@@ -117,7 +129,7 @@ func TestBudgetAgreesWithModel(t *testing.T) {
 		b := newBudget(t, retry.BudgetConfig{Ratio: ratio, Burst: burst, MinPerSecond: float64(minimum)})
 		begin := time.Now()
 		interval := (time.Second + time.Duration(minimum) - 1) / time.Duration(minimum)
-		earned, saved, last := 0.0, time.Duration(minimum)*interval, time.Duration(0)
+		earned, saved, last := float64(burst), time.Duration(minimum)*interval, time.Duration(0)
 		now := time.Second // the budget was created a little before begin
 		for i := range 500 {
 			now += time.Duration(random.Int64N(int64(interval)))
@@ -258,8 +270,7 @@ func TestBudgetDoesNotAllocate(t *testing.T) {
 }
 
 func TestBudgetDoesNotOverflowInTheFarFuture(t *testing.T) {
-	b, err := retry.NewBudget(retry.BudgetConfig{MinPerSecond: 5})
-	require.NoError(t, err)
+	b := newSpentBudget(t, retry.BudgetConfig{MinPerSecond: 5})
 	far, allowed := time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC), 0
 	for range 100 {
 		if b.AllowN(far, 1) {

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"math"
 	"net/http"
 	"sync/atomic"
@@ -20,8 +21,8 @@ import (
 // ReplayedHeader is "true" in a response that a [Deduplicator] sends again.
 const ReplayedHeader = "Idempotency-Replayed"
 
-// DeduplicateConfig configures a [Deduplicator]. The zero value is for a single server. It
-// keeps the responses for the latest 10,000 keys for a day, in up to 64 MiB of memory.
+// DeduplicateConfig configures a [Deduplicator]. Always set Scope. The other defaults are for a
+// single server, which keeps the responses for the latest 10,000 keys for a day, in up to 64 MiB.
 type DeduplicateConfig struct {
 	// Store keeps the responses. If a service has several servers, set a Store that they
 	// share, such as that of package retry/redis. Otherwise a request that is repeated on
@@ -61,8 +62,8 @@ type DeduplicateConfig struct {
 	// The client gets a longer response as usual, but a repeated request gets status
 	// 409. If you raise it, raise MaxBuffered as well. Default 64 KiB.
 	MaxResponse int64
-	// Required rejects a POST or PATCH request without a key with status 400. By
-	// default, such requests are not deduplicated.
+	// Required rejects a request without a key with status 400, unless its method is GET, HEAD,
+	// OPTIONS, TRACE, PUT or DELETE. By default, such requests are not deduplicated.
 	Required bool
 	// RejectConcurrent answers a repeated request with status 409 while the first one
 	// is running. By default, it waits and then gets the same response.
@@ -75,15 +76,18 @@ type DeduplicateConfig struct {
 	// to the result. The empty name is one client, too, so authenticate before the Deduplicator.
 	// Scope must be safe for concurrent use.
 	//
-	// By default, the Authorization header names the client. A repeated request gets status 422
+	// Without Scope, the Deduplicator has to guess the client, and logs a warning to slog.Default()
+	// at the first request with a key and credentials. The guess remains only for existing programs.
+	// If a client renews its token between two attempts, the handler runs twice. Users that share a
+	// token can get each other's responses.
+	//
+	// For the guess, the Authorization header names the client. A repeated request gets status 422
 	// if it differs in a login cookie, such as sid, PHPSESSID or auth_token, or in a header field
 	// or cookie whose name contains account, api-key, apikey, client-id, consumer, customer, email,
 	// identity, principal, session, tenant or user, other than User-Agent and Sec-Fetch-User.
 	// Further credentials are the TLS certificate, all other cookies, and the fields whose names
 	// contain auth, cert, jwt, key, secret or token. If they differ, a request without
-	// Authorization gets status 422, and one with it gets the response without Set-Cookie. Set
-	// Scope if anything else identifies your users, if they share an Authorization header, or if
-	// their credentials can change between two attempts.
+	// Authorization gets status 422, and one with it gets the response without Set-Cookie.
 	Scope func(r *http.Request) string
 	// Keep reports whether a response with this status is kept. If not, a repeated
 	// request runs the handler again. It must be safe for concurrent use. Default:
@@ -174,6 +178,7 @@ type Deduplicator struct {
 	store    Store
 	buffered memoryLimit
 	waiting  atomic.Int64 // requests that wait for the first one with their key
+	warned   atomic.Bool  // about the missing Scope
 
 	replayed, conflicts, mismatched, refused, storeErrors atomic.Uint64
 }
@@ -215,9 +220,21 @@ func (d *Deduplicator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	if d.config.Scope == nil {
+		d.warnOfMissingScope(r)
 		request.setCredentials(r, key)
 	}
 	d.serveOnce(w, r, d.storeKey(r, key), request, reserved)
+}
+
+// warnOfMissingScope logs a warning at the first request that has credentials.
+func (d *Deduplicator) warnOfMissingScope(r *http.Request) {
+	if d.warned.Load() || !hasCredentials(r) {
+		return
+	}
+	alreadyWarned := d.warned.Swap(true)
+	if !alreadyWarned {
+		slog.WarnContext(r.Context(), "retry: set DeduplicateConfig.Scope to the ID of the user: without it, a repeated request can run twice or get the response of another user")
+	}
 }
 
 // readRequest reads the body of a request. It returns a request whose body can be read

@@ -77,7 +77,7 @@ func ExampleStore() {
 	pay := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprint(w, "paid") })
 	key := retry.NewKey()
 	for server := range 2 {
-		handler, err := retry.Deduplicate(pay, retry.DeduplicateConfig{Store: store})
+		handler, err := retry.Deduplicate(pay, retry.DeduplicateConfig{Scope: userID, Store: store})
 		if err != nil {
 			fmt.Println(err)
 			return

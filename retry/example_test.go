@@ -73,10 +73,11 @@ func ExamplePolicy() {
 		},
 	}
 	_, err = retry.Do(context.Background(), policy, failsTwice())
-	fmt.Println(err) // a new budget allows one retry
+	fmt.Println(err)
 	// Output:
 	// attempt 1: connection refused
-	// retry: gave up after 2 attempts: budget exhausted: connection refused
+	// attempt 2: connection refused
+	// <nil>
 }
 
 func ExamplePermanent() {
@@ -275,13 +276,16 @@ func ExampleStatusError() {
 	_ = client // send requests with client
 }
 
+// userID returns the user that has sent a request. Here a gateway has authenticated the user.
+func userID(r *http.Request) string { return r.Header.Get("X-User-Id") }
+
 func ExampleDeduplicator() {
 	orders := 0
 	placeOrder := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		orders++
 		_, _ = fmt.Fprintf(w, "order %d", orders)
 	})
-	handler, err := retry.Deduplicate(placeOrder, retry.DeduplicateConfig{TTL: time.Hour})
+	handler, err := retry.Deduplicate(placeOrder, retry.DeduplicateConfig{Scope: userID, TTL: time.Hour})
 	if err != nil {
 		fmt.Println(err)
 		return
@@ -300,7 +304,7 @@ func ExampleDeduplicator() {
 }
 
 func ExampleDeduplicateStats() {
-	handler, _ := retry.Deduplicate(http.NotFoundHandler(), retry.DeduplicateConfig{})
+	handler, _ := retry.Deduplicate(http.NotFoundHandler(), retry.DeduplicateConfig{Scope: userID})
 	for range 3 {
 		request := httptest.NewRequest(http.MethodPost, "/orders", http.NoBody)
 		request.Header.Set(retry.KeyHeader, "k")

@@ -72,6 +72,15 @@ func (f *fingerprint) setCredentials(r *http.Request, key string) {
 	f.Client, f.Session = hash([]byte(key), user.hash()), hashCredentials(r, key)
 }
 
+func hasCredentials(r *http.Request) bool {
+	for name := range r.Header {
+		if isCredential(name) {
+			return true
+		}
+	}
+	return r.TLS != nil && len(r.TLS.PeerCertificates) > 0
+}
+
 func hashCredentials(r *http.Request, key string) []byte {
 	var credentials form
 	for name, values := range r.Header {

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log"
 	"log/slog"
 	"net/http"
 	"runtime"
@@ -382,6 +383,7 @@ func TestOnPanicGetsPanicsOfUnusedCalls(t *testing.T) {
 func TestPanicOfAnUnusedCallIsLoggedByDefault(t *testing.T) {
 	lines := make(chan string, 1)
 	before := slog.Default()
+	defer log.SetOutput(log.Writer()) // SetDefault changes it
 	defer slog.SetDefault(before)
 	slog.SetDefault(slog.New(slog.NewTextHandler(lineWriter(lines), nil)))
 	value, err := retry.Hedge(t.Context(), retry.HedgePolicy{After: 1, Attempts: 2}, func() func(context.Context) (int, error) {

@@ -33,7 +33,8 @@ type Policy struct {
 	MaxElapsed time.Duration
 	// AttemptTimeout is the timeout of each attempt. Without it, one attempt that hangs
 	// uses up the time of all others. It does not limit how long the result of [Open] or
-	// [RoundTripper] is read after the attempt. At least 100 µs. Default: no timeout.
+	// [RoundTripper] is read after the attempt. If the result of [Do] is a stream or holds
+	// a connection, use Open instead. At least 100 µs. Default: no timeout.
 	AttemptTimeout time.Duration
 	// MaxRetryAfter is the longest wait that a service may ask for, with [After] or in
 	// a header. If it asks for more, there is no other attempt. Default 5 min.

@@ -3,7 +3,7 @@
 //
 //	store, err := redis.New(client, redis.Config{})
 //	...
-//	handler, err = retry.Deduplicate(handler, retry.DeduplicateConfig{Store: store})
+//	handler, err = retry.Deduplicate(handler, retry.DeduplicateConfig{Scope: userID, Store: store})
 //
 // A request that is repeated then runs the handler once, whichever server receives it.
 //
@@ -17,6 +17,16 @@
 // failover to a replica that had not received the latest writes. Use appendonly yes and
 // maxmemory-policy noeviction. A full server then refuses new keys with status 503, and
 // exceeds maxmemory only by the responses of the handlers that are running.
+//
+// A planned failover can lose keys, too. These commands are safe, because the primary stops its
+// writes until the replica has all of them:
+//
+//   - CLUSTER FAILOVER, without FORCE or TAKEOVER
+//   - SENTINEL FAILOVER name COORDINATED, which only Valkey has
+//
+// The plain SENTINEL FAILOVER is not safe. The old primary accepts writes for about a second longer
+// and then loses them, whatever the persistence is. Shut the primary down instead, and let Sentinel
+// promote a replica.
 //
 // While the Redis server does not answer, requests with a key get status 503. The server
 // cannot know whether they were processed before.

@@ -12,6 +12,9 @@ import (
 	"github.com/parley-go/parley/retry/redis"
 )
 
+// userID returns the user that has sent a request. Here a gateway has authenticated the user.
+func userID(r *http.Request) string { return r.Header.Get("X-User-Id") }
+
 // Two servers share the responses.
 func ExampleStore() {
 	client := goredis.NewClient(&goredis.Options{Addr: address})
@@ -24,7 +27,7 @@ func ExampleStore() {
 	pay := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprint(w, "paid") })
 	key := retry.NewKey()
 	for server := range 2 {
-		handler, err := retry.Deduplicate(pay, retry.DeduplicateConfig{Store: store})
+		handler, err := retry.Deduplicate(pay, retry.DeduplicateConfig{Scope: userID, Store: store})
 		if err != nil {
 			fmt.Println(err)
 			return

@@ -1,0 +1,45 @@
+package retry_test
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"log"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/retry"
+)
+
+func TestMissingScopeIsLoggedOnce(t *testing.T) {
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer()) // SetDefault changes it
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
+	warnings := func(config retry.DeduplicateConfig, authenticate func(*http.Request)) int {
+		logged.Reset()
+		handler, err := retry.Deduplicate(http.NotFoundHandler(), config)
+		require.NoError(t, err)
+		for range 3 {
+			r := httptest.NewRequest(http.MethodPost, "/orders", http.NoBody)
+			r.Header.Set(retry.KeyHeader, retry.NewKey())
+			authenticate(r)
+			handler.ServeHTTP(httptest.NewRecorder(), r)
+		}
+		require.NotContains(t, logged.String(), "secret")
+		return strings.Count(logged.String(), "DeduplicateConfig.Scope")
+	}
+	require.Zero(t, warnings(retry.DeduplicateConfig{}, func(*http.Request) {}))
+	for name, authenticate := range map[string]func(*http.Request){
+		"token":       func(r *http.Request) { r.Header.Set("Authorization", "Bearer secret") },
+		"cookie":      func(r *http.Request) { r.Header.Set("Cookie", "sid=secret") },
+		"certificate": func(r *http.Request) { r.TLS = &tls.ConnectionState{PeerCertificates: []*x509.Certificate{{}}} },
+	} {
+		require.Equal(t, 1, warnings(retry.DeduplicateConfig{}, authenticate), name)
+		require.Zero(t, warnings(retry.DeduplicateConfig{Scope: userID}, authenticate), name)
+	}
+}
