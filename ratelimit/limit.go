@@ -5,6 +5,8 @@ import (
 	"math"
 	"math/bits"
 	"time"
+
+	"github.com/parley-go/parley/internal/configtext"
 )
 
 // A Limit is a number of events in a period. It does not say how the events are
@@ -16,6 +18,11 @@ type Limit struct {
 	Events int
 	// Period is from 1 ns to 365 days. Per(100, time.Second) and Per(6000, time.Minute)
 	// are the same limit for a Limiter, but not for a Window.
+	//
+	// A number without a unit means nanoseconds, also in JSON. If Events is above 1, the constructors
+	// refuse the periods that look like seconds: the multiples of 60 up to 86,400 that are no whole
+	// microseconds, and those from 2 to 999 that are below Events. They cannot recognize other such
+	// mistakes, so use LimitText in files.
 	Period time.Duration
 }
 
@@ -74,7 +81,23 @@ func (l Limit) check(name string) error {
 	if l.Events < 1 || (int64(l.Events)-1)/maxEventsPerNano >= int64(l.Period) {
 		return invalid(name+".Events", l.Events, "from 1 to 1000 for each nanosecond of Period")
 	}
+	if l.periodLacksUnit() {
+		return invalid(name+".Period", l.Period, fmt.Sprintf(
+			`written with its unit (%d without a unit means nanoseconds; in a file, use LimitText and "%d/%[1]ds")`, int64(l.Period), l.Events))
+	}
 	return nil
+}
+
+// periodLacksUnit reports whether Period is a number of seconds that was read as nanoseconds. It is
+// false for the short periods that programs use on purpose: Per(1, time.Second/rate), whole
+// microseconds, and 1 ns.
+func (l Limit) periodLacksUnit() bool {
+	const minute, day = 60, 24 * 60 * 60
+	if l.Events == 1 || l.Period%time.Microsecond == 0 {
+		return false
+	}
+	wholeMinutes := l.Period%minute == 0 && l.Period <= day
+	return wholeMinutes || configtext.LacksUnit(l.Period) && int64(l.Events) > int64(l.Period)
 }
 
 // eventsIn returns how many events the limit allows in d, rounded down.

@@ -138,3 +138,25 @@ func FuzzLimitText(f *testing.F) {
 		require.Equal(t, limit, again)
 	})
 }
+
+func TestPeriodWithoutAUnitIsRefused(t *testing.T) {
+	for _, period := range []string{"5", "30", "60", "900", "3600", "86400"} {
+		var limit ratelimit.Limit
+		require.NoError(t, json.Unmarshal([]byte(`{"Events": 100, "Period": `+period+`}`), &limit))
+		_, limiterErr := ratelimit.New(limit, 1)
+		_, keyedErr := ratelimit.NewKeyed[string](ratelimit.KeyedConfig{Limit: limit})
+		_, windowErr := ratelimit.NewWindow(limit, ratelimit.WindowConfig{})
+		for _, err := range []error{limiterErr, keyedErr, windowErr} {
+			require.ErrorIs(t, err, ratelimit.ErrInvalid)
+			require.ErrorContains(t, err, period+" without a unit means nanoseconds")
+			require.ErrorContains(t, err, `"100/`+period+`s"`)
+		}
+	}
+	for _, limit := range []ratelimit.Limit{
+		ratelimit.Per(1, time.Second/11574), ratelimit.Per(1, 60*time.Nanosecond), ratelimit.Per(3, 100*time.Nanosecond),
+		ratelimit.Per(1000, time.Nanosecond), ratelimit.Per(100, 60*time.Microsecond), ratelimit.Per(100, time.Second/3000),
+	} {
+		_, err := ratelimit.New(limit, 1)
+		require.NoError(t, err)
+	}
+}
