@@ -3,11 +3,14 @@ package lb
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"net"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/parley-go/parley/internal/callerror"
 )
 
 // A Resolver looks up the backends of a service. Write your own for a service registry such as
@@ -45,13 +48,18 @@ type DNS struct {
 	Resolver *net.Resolver
 }
 
-// Resolve looks up the backends.
-func (d DNS) Resolve(ctx context.Context) ([]Backend, error) {
+// Resolve looks up the backends. If it looks for both kinds of addresses, it returns an error if the
+// query for IPv4 fails temporarily. It ignores a failure of the query for IPv6, which some name servers
+// never answer. A [Watcher] ignores that failure only while the Balancer has no IPv6 address.
+func (d DNS) Resolve(ctx context.Context) ([]Backend, error) { return d.resolve(ctx, nil) }
+
+// resolve looks up the backends that will replace the present ones.
+func (d DNS) resolve(ctx context.Context, present []Backend) ([]Backend, error) {
 	resolver := cmp.Or(d.Resolver, net.DefaultResolver)
 	if d.Service != "" {
 		return d.resolveSRV(ctx, resolver)
 	}
-	addresses, err := resolver.LookupNetIP(ctx, cmp.Or(d.Network, "ip"), d.Host)
+	addresses, err := d.lookUpAddresses(ctx, resolver, slices.ContainsFunc(present, isIPv6))
 	if err != nil {
 		return nil, err
 	}
@@ -64,6 +72,34 @@ func (d DNS) Resolve(ctx context.Context) ([]Backend, error) {
 		backends = append(backends, Backend{Name: net.JoinHostPort(a.String(), strconv.Itoa(d.Port)), Zone: d.Zone})
 	}
 	return backends, nil
+}
+
+func isIPv6(b Backend) bool {
+	address, err := netip.ParseAddrPort(b.Name)
+	return err == nil && address.Addr().Is6()
+}
+
+// lookUpAddresses asks again for a kind of address that the answer lacks, because a net.Resolver
+// returns no error if only one of its two queries fails.
+func (d DNS) lookUpAddresses(ctx context.Context, resolver *net.Resolver, expectIPv6 bool) ([]netip.Addr, error) {
+	network := cmp.Or(d.Network, "ip")
+	addresses, err := resolver.LookupNetIP(ctx, network, d.Host)
+	if err != nil || network != "ip" {
+		return addresses, err
+	}
+	switch {
+	case !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Unmap().Is4() }):
+		network = "ip4"
+	case expectIPv6 && !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Unmap().Is6() }):
+		network = "ip6"
+	default:
+		return addresses, nil
+	}
+	missing, err := resolver.LookupNetIP(ctx, network, d.Host)
+	if e, ok := callerror.Find[*net.DNSError](err); ok && e.Temporary() {
+		return nil, fmt.Errorf("query for %s addresses: %w", network, err)
+	}
+	return append(addresses, missing...), nil
 }
 
 func (d DNS) resolveSRV(ctx context.Context, resolver *net.Resolver) ([]Backend, error) {
