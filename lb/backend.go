@@ -25,7 +25,7 @@ type Backend struct {
 	// Priority is 0 for the backends to use first. Those with a higher number, up to 65535, are
 	// backups. They get calls only while too few of the better ones are available: see
 	// Config.PanicThreshold. A backup also gets a request that has failed on all better backends,
-	// or that their guards have refused.
+	// or that could not be sent to them.
 	Priority int
 	// Data is yours, for example the client connection to the backend. Pick.Backend returns it.
 	Data any

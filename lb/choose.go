@@ -105,7 +105,7 @@ func (s *snapshot) lowestLatencyOfFour(b *Balancer, now int64) *backend {
 
 // chooseUntried returns a backend that is not in r.Tried, and adds it. Once all backends in
 // use have been tried, it returns an untried backup. Once those have been tried as well, it
-// returns any backend that has not refused this attempt, or nil if there is none.
+// returns any backend that has not refused this attempt, an ejected one last, or nil if there is none.
 func (s *snapshot) chooseUntried(b *Balancer, r *Request, now int64) *backend {
 	if r.Tried == nil {
 		r.Tried = r.refused
@@ -117,7 +117,7 @@ func (s *snapshot) chooseUntried(b *Balancer, r *Request, now int64) *backend {
 		return be
 	}
 	if r.Tried == r.refused {
-		return nil
+		return s.takeEjected(r.refused)
 	}
 	if r.Tried = r.refused; r.Tried == nil {
 		return s.choose(b, r, now)
@@ -160,4 +160,15 @@ func (s *snapshot) takeUntriedBackup(random uint64, tried *Tried) *backend {
 	be := untried[random%uint64(len(untried))]
 	tried.add(be)
 	return be
+}
+
+// takeEjected returns an ejected backend that is not in refused, and adds it. It returns nil if there
+// is none. The backend may have recovered, for example during a rolling restart.
+func (s *snapshot) takeEjected(refused *Tried) *backend {
+	for _, be := range s.ejected {
+		if refused.add(be) {
+			return be
+		}
+	}
+	return nil
 }

@@ -122,7 +122,8 @@ type EjectionConfig struct {
 	// MaxShare is the largest share of backends that can be ejected at the same time: above 0,
 	// up to 1. One backend can always be ejected, unless it is the only one. All backends of a
 	// priority can be ejected if each has failed Consecutive calls in a row and there are
-	// backups. Default 0.3.
+	// backups. A backend that accepts no connections is ejected even if MaxShare is reached, but
+	// then only for the time For. Default 0.3.
 	MaxShare float64
 
 	// SuccessRate applies if SuccessRateDrop is not set.

@@ -9,10 +9,13 @@ import (
 	"github.com/parley-go/parley/internal/httpwrap"
 )
 
-// Do picks a backend, calls f with it, and reports the result to the Balancer. If the guard of one
-// backend refuses the call, such as an open breaker, Do goes on with the next backend. It returns the
-// refusal only if all backends have refused. Do does not repeat calls that have failed: package retry
-// does.
+// Do picks a backend, calls f with it, and reports the result to the Balancer. If the error of f
+// shows that the call was not sent, Do calls f with the next backend, until it has tried each once.
+// That is the case if f could not connect, or if a guard such as an open breaker has refused the call.
+// Do does not repeat calls that may have been sent: package retry does.
+//
+// The function f should make one call. If it has already had an effect when a later call cannot
+// connect, it must hide that error, for example with the verb %v of fmt.Errorf.
 //
 // The error is that of f, or ErrNoBackends. [Pick.Done] says which errors count as
 // failures. Do uses ctx to tell whether the caller has cancelled the call.
@@ -31,7 +34,7 @@ func Do[T any](ctx context.Context, b *Balancer, r Request, f func(ctx context.C
 		if !isRefusal(ctx, err) {
 			return result, b.allowFailover(r, err)
 		}
-		refusal = err
+		refusal = refusalToReturn(refusal, err)
 		r.refusedBy(pick.backend)
 	}
 }
@@ -52,14 +55,24 @@ func callBackend[T any](ctx context.Context, pick *Pick, f func(ctx context.Cont
 	return f(ctx, pick.Backend())
 }
 
-// isRefusal reports whether a guard on the caller's side has refused the call, so that another backend
-// may take it. A RequestError is no refusal: the backend may have received a part of the request.
+// isRefusal reports whether there was no connection, or a guard on the caller's side has refused the
+// call. Another backend may take the call then. A RequestError is no refusal, because the backend may
+// have received a part of the request.
 func isRefusal(ctx context.Context, err error) bool {
-	if ctx.Err() != nil || !callerror.IsRejected(err) || !callerror.SafeToRepeat(err) {
+	if err == nil || ctx.Err() != nil || !callerror.SafeToRepeat(err) {
 		return false
 	}
 	_, invalid := callerror.Find[*httpwrap.RequestError](err)
 	return !invalid
+}
+
+// refusalToReturn chooses the error for the case that all backends refuse. It prefers a failed
+// connection to the refusal of a guard, because package retry tries again only after the former.
+func refusalToReturn(earlier, latest error) error {
+	if earlier != nil && !callerror.IsRejected(earlier) && callerror.IsRejected(latest) {
+		return earlier
+	}
+	return latest
 }
 
 // allowFailover tells package retry that an invalid certificate is not the final result, if there

@@ -8,10 +8,11 @@ import (
 // An ejection holds whether and until when a backend is ejected, and its history. It never
 // reads the clock.
 type ejection struct {
-	until    int64 // when the ejection ends; 0 if the backend is not ejected
-	endedAt  int64 // when the last ejection ended
-	repeated int   // ejections since the backend last stayed in for MaxFor
-	total    int
+	until       int64 // when the ejection ends; 0 if the backend is not ejected
+	endedAt     int64 // when the last ejection ended
+	repeated    int   // ejections since the backend last stayed in for MaxFor
+	total       int
+	beyondShare bool // the latest ejection does not count towards MaxShare
 }
 
 func (e *ejection) active() bool { return e.until != 0 }
@@ -28,6 +29,15 @@ func (e *ejection) begin(c *EjectionConfig, now int64) {
 	e.until = now + int64(duration)
 	e.repeated++
 	e.total++
+	e.beyondShare = false
+}
+
+// beginBeyondShare ejects the backend although MaxShare is reached. The time does not grow, because
+// the remaining backends may be overloaded, and a call that cannot connect only goes to the next one.
+func (e *ejection) beginBeyondShare(c *EjectionConfig, now int64) {
+	e.until = now + int64(c.For)
+	e.total++
+	e.beyondShare = true
 }
 
 func (e *ejection) end(now int64) { e.until, e.endedAt = 0, now }
@@ -109,8 +119,8 @@ func (be *backend) countsForEjection(version uint64) bool {
 }
 
 // recordFailure counts a failed call and ejects the backend after
-// EjectionConfig.Consecutive failures in a row.
-func (be *backend) recordFailure(version uint64) {
+// EjectionConfig.Consecutive failures in a row. unreachable means that the call got no connection.
+func (be *backend) recordFailure(version uint64, unreachable bool) {
 	b := be.balancer
 	limit := uint32(b.config.Ejection.Consecutive)
 	if limit == 0 || !be.countsForEjection(version) || be.failures.Add(1)%limit != 0 {
@@ -119,7 +129,7 @@ func (be *backend) recordFailure(version uint64) {
 	now := b.now()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.eject(be, now) {
+	if b.eject(be, now, unreachable) {
 		b.rebuild(now)
 	}
 }
@@ -128,23 +138,27 @@ func (be *backend) recordFailure(version uint64) {
 const roundingTolerance = 1e-6
 
 // eject ejects a backend and reports whether it did. It does nothing if the backend has been
-// removed or is already ejected, or if EjectionConfig.MaxShare is reached and no backup can take
-// over. b.mu must be held.
-func (b *Balancer) eject(be *backend, now int64) bool {
+// removed or is already ejected. If EjectionConfig.MaxShare is reached, it ejects only a backend that
+// is unreachable or that backups can replace. b.mu must be held.
+func (b *Balancer) eject(be *backend, now int64, unreachable bool) bool {
 	if b.backends[be.name] != be || be.ejection.active() || len(b.order) < 2 {
 		return false
 	}
 	ejected := 0
 	for _, other := range b.order {
-		if other.ejection.active() {
+		if other.ejection.active() && !other.ejection.beyondShare {
 			ejected++
 		}
 	}
 	limit := max(1, int(b.config.Ejection.MaxShare*float64(len(b.order))+roundingTolerance))
-	if ejected >= limit && !b.backupsCanReplace(be) {
+	switch {
+	case ejected < limit, b.backupsCanReplace(be):
+		be.ejection.begin(&b.config.Ejection, now)
+	case unreachable:
+		be.ejection.beginBeyondShare(&b.config.Ejection, now)
+	default:
 		return false
 	}
-	be.ejection.begin(&b.config.Ejection, now)
 	b.ejections++
 	return true
 }
@@ -201,7 +215,7 @@ func (b *Balancer) ejectOutliers(now int64) {
 	}
 	changed := false
 	for i, outlier := range b.config.Ejection.outliers(totals) {
-		if outlier && b.eject(b.order[i], now) {
+		if outlier && b.eject(b.order[i], now, false) {
 			changed = true
 		}
 	}

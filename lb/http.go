@@ -24,9 +24,9 @@ import (
 // uses such a proxy, that header therefore names the backend. If a round tripper of another library
 // hides the transport, clear Request.Host there.
 //
-// If the guard of one backend refuses a request, such as an open breaker in next, the request goes to
-// the next backend. That is safe with every method, because nothing was sent. The RoundTripper returns
-// the refusal only if all backends have refused.
+// If next cannot connect to a backend, or a guard in next such as an open breaker refuses the request,
+// the request goes to the next backend. That is safe with every method, because nothing was sent. The
+// RoundTripper returns such an error only after it has tried each backend once.
 //
 // Status 500 and above counts as a failure of the backend, except 501 and 505. A backend that answers
 // 429 is not ejected, but LatencyAware, LeastConnections and PowerOfTwo send it fewer calls. A
@@ -37,8 +37,8 @@ import (
 // that has delivered data. The latency of a call is measured until the header arrives. The call is in
 // flight until the body has been read completely or closed.
 //
-// RoundTripper does not repeat requests that have failed. To retry on a different backend, combine it
-// with package retry:
+// RoundTripper does not repeat requests that may have been sent. To retry on a different backend,
+// combine it with package retry:
 //
 //	lb.AvoidTried(retry.RoundTripper(policy, lb.RoundTripper(b, nil)))
 func RoundTripper(b *Balancer, next http.RoundTripper) http.RoundTripper {
@@ -103,7 +103,7 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 		if !isRefusal(ctx, err) {
 			return resp, t.balancer.allowFailover(r, err)
 		}
-		refusal = err
+		refusal = refusalToReturn(refusal, err)
 		r.refusedBy(pick.backend)
 		if attempt, err = bodies.Repeat(); err != nil {
 			return nil, refusal

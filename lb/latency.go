@@ -10,13 +10,13 @@ import (
 // the past ones. All methods are safe for concurrent use.
 type latencyEstimate struct {
 	packed   atomic.Uint64 // an average
-	lastCall atomic.Int64  // when the latest call ended; 0 before the first
+	lastCall atomic.Int64  // when the latest call ended, plus its pause; 0 before the first
 }
 
 // An average holds moving averages over the calls to a backend. It fits into 64 bits, so that
 // it can be replaced atomically.
 type average struct {
-	latency     float32 // in ns; if calls is 0, a lower bound from cancelled calls
+	latency     float32 // in ns; if calls is 0, a lower bound from cancelled and failed calls
 	failureRate float32 // from 0 to 1, with a precision of 24 bits
 	calls       uint8   // that were counted, up to minCalls
 }
@@ -29,6 +29,12 @@ const (
 	minFailureRate    = 0.01    // a lower failure rate is ignored
 	idleHalfLife      = 2.5e9   // ns; without calls, latency and failure rate are halved in this time
 	idleBeforeHalving = 1e8     // ns without calls before that begins
+)
+
+const (
+	pauseTurns   = 8    // after a failure, the other backends get about so many calls each before the halving begins
+	pauseSamples = 8    // backends from which the rate of calls is estimated
+	maxPause     = 60e9 // ns
 )
 
 const failureRateUnit = 1<<24 - 1
@@ -59,6 +65,24 @@ func (e *latencyEstimate) record(now, latency int64, o outcome) {
 	}
 }
 
+// pauseAfterFailure returns how long the averages of a backend that has just failed stay as they are.
+// The pause grows with the time between the previous call and the start of the failed one. Without it,
+// a client with few calls would spend a large part of them on trying whether the backend has recovered.
+func (s *snapshot) pauseAfterFailure(failed *backend, start, now int64) int64 {
+	samples := s.backends[:min(len(s.backends), pauseSamples)]
+	var latest int64
+	for _, be := range samples {
+		if lastCall := be.latency.lastCall.Load(); be != failed && lastCall <= now {
+			latest = max(latest, lastCall)
+		}
+	}
+	if latest == 0 || latest > start {
+		return 0
+	}
+	betweenCalls := min(start-latest, maxPause)
+	return min(betweenCalls*int64(len(samples))*pauseTurns, maxPause)
+}
+
 // add returns the average with one more call.
 func (a average) add(sinceLast, latency float32, o outcome) average {
 	switch o {
@@ -66,6 +90,10 @@ func (a average) add(sinceLast, latency float32, o outcome) average {
 		a.failureRate += (1 - a.failureRate) * failureWeight
 		if o == throttled || a.calls > 0 && latency < a.latency {
 			return a // a backend that fails quickly is not a quick backend
+		}
+		if a.calls == 0 {
+			a.latency = max(a.latency, latency) // an answer would have taken at least as long
+			return a
 		}
 	case canceled:
 		latency = max(latency, a.latency) // it would have taken at least as long
@@ -115,7 +143,7 @@ type prediction struct {
 //
 // Latency and failure rate improve while the backend gets no calls. So every backend is tried again
 // after a while. That takes 17 s for a backend that was a hundred times slower than the
-// others.
+// others. See also pauseAfterFailure.
 func (e *latencyEstimate) predict(now int64) prediction {
 	a := unpackAverage(e.packed.Load())
 	decay := idleDecay(float64(now - e.lastCall.Load()))

@@ -19,7 +19,7 @@ type Request struct {
 	// nil if the request is sent only once.
 	Tried *Tried
 
-	refused *Tried // the backends whose guards have refused this attempt
+	refused *Tried // the backends that have refused this attempt: see isRefusal
 }
 
 // refusedBy makes the next Pick choose another backend than this one.
@@ -160,7 +160,7 @@ func (p *Pick) end(ctx context.Context, err error) {
 		be.throttling.record(b, o)
 	}
 	if o == failure {
-		be.recordFailure(version)
+		be.recordFailure(version, callerror.Of(ctx, err) == callerror.NotSent)
 	} else if o == success && be.failures.Load() != 0 && be.countsForEjection(version) {
 		be.failures.Store(0)
 	}
@@ -207,6 +207,9 @@ func (be *backend) recordLatency(version uint64, now, latency int64, o outcome) 
 	b := be.balancer
 	if b.policy.needsLatency() {
 		be.latency.record(now, latency, o)
+		if o == failure || o == throttled {
+			be.latency.lastCall.Store(now + b.current.Load().pauseAfterFailure(be, now-latency, now))
+		}
 	}
 	if b.detectsOutliers {
 		if be.countsForEjection(version) {

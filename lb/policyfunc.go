@@ -31,7 +31,7 @@ func (c Candidate) Share() float64 { return c.share }
 func (c Candidate) InFlight() int { return int(c.backend.inFlight.Load()) }
 
 // Latency returns the average latency of recent calls, and the success rate from 0 to 1. The latency
-// is 0 before the first call. The success rate is 0 until a call has succeeded or failed.
+// is 0 before the first call. The success rate is 0 until a call has succeeded.
 func (c Candidate) Latency() (latency time.Duration, success float64) {
 	return c.backend.latency.status()
 }

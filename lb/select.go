@@ -12,8 +12,14 @@ import (
 // uses the same factor.
 const overprovisioning = 1.4
 
-// selectBackends sets the backends of a snapshot that Pick can choose, their shares, and the backups.
+// selectBackends sets the backends of a snapshot that Pick can choose, their shares, the backups and
+// the ejected backends.
 func (b *Balancer) selectBackends(s *snapshot, now int64) {
+	for _, be := range b.order {
+		if be.state() == Ejected {
+			s.ejected = append(s.ejected, be)
+		}
+	}
 	candidates := b.selectPriority(s)
 	b.selectByZone(s, candidates, now)
 	if len(s.backends) == len(candidates) {

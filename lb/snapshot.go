@@ -16,6 +16,7 @@ type snapshot struct {
 	shares    []float64 // of backends, relative to each other
 	panicMode bool
 	backups   []*backend // all other available backends, best priority first
+	ejected   []*backend // for calls that all other backends have refused
 
 	// Only the fields of the balancer's policy are set.
 	turns      []*backend // RoundRobin, Weighted

@@ -41,3 +41,30 @@ func TestBackendThatRejectsLosesCallsUntilItRecovers(t *testing.T) {
 		}
 	}
 }
+
+func TestSuccessEndsTheThrottling(t *testing.T) {
+	for _, policy := range []lb.Policy{lb.LeastConnections{}, lb.PowerOfTwo{}} {
+		c := newClock()
+		b := newBalancer(t, lb.Config{Policy: policy, Now: c.now, Seed: 1}, backends(2)...)
+		var running []lb.Pick // on b0
+		for range 40 {
+			if p := pick(t, b, lb.Request{}); p.Backend().Name == "b0" {
+				running = append(running, p)
+			}
+		}
+		tooMany := &lb.StatusError{Code: 429}
+		for i := range 15 {
+			running[i].Done(tooMany)
+		}
+		next := func() string {
+			p := pick(t, b, lb.Request{})
+			return p.Backend().Name
+		}
+		require.Equal(t, "b1", next(), "%v", policy)
+		running[15].Done(nil)
+		require.Equal(t, "b0", next(), "%v: the backend with fewer calls is no longer avoided", policy)
+		running[16].Done(tooMany)
+		c.advance(2 * time.Millisecond)
+		require.Equal(t, "b0", next(), "%v: the time begins at 1 ms again", policy)
+	}
+}

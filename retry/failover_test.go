@@ -75,7 +75,8 @@ func TestHedgeGoesToAnotherBackendWithoutWaiting(t *testing.T) {
 }
 
 func TestUnreadBodyGoesToTheNextAttempt(t *testing.T) {
-	for refusals, want := range map[int][]string{2: {"order"}, 3: nil} {
+	// Each of the three attempts tries all three backends.
+	for refusals, want := range map[int][]string{2: {"order"}, 8: {"order"}, 9: nil} {
 		s := newServer(answer{status: 200})
 		var earlier []io.ReadCloser
 		next := roundTrip(func(r *http.Request) (*http.Response, error) {
