@@ -113,6 +113,12 @@ func (p *Permit) Answered() {
 // endsWithAnswer reports whether the permit is in use, and ends with the call's first answer.
 func (p *Permit) endsWithAnswer() bool { return p.owner != nil && !p.owner.heldUntilBodyEnds() }
 
+// isOfBreaker reports whether a Breaker has issued the permit, also through a Guard that wraps it.
+func (p *Permit) isOfBreaker() bool {
+	_, ok := p.owner.(*generation)
+	return ok
+}
+
 // Report gives the permit back with an outcome that the caller has decided on.
 func (p *Permit) Report(o Outcome) { p.release(o, nil) }
 
@@ -128,6 +134,8 @@ func (p *Permit) outcome(ctx context.Context, result any, err error) Outcome {
 	reason := callerror.Of(ctx, err)
 	switch {
 	case reason == callerror.Rejected:
+		return Ignored
+	case p.isOfBreaker() && callerror.IsRepeatedFailure(err):
 		return Ignored
 	case reason == callerror.Canceled:
 		return Canceled

@@ -16,9 +16,9 @@ import (
 )
 
 // GuardUnary returns an interceptor that makes a call only if the guard allows it. Use it with a
-// breaker.Breaker for the service, so that calls fail at once while the whole service is down. A
-// single server that fails is the concern of the balancer: while other servers are available, a
-// Breaker counts its failures in a row as one.
+// breaker.Breaker for the service, so that calls fail at once while the whole service is down.
+// The balancer deals with single servers that fail. While a server is left that has not failed since
+// the last success, a Breaker counts failures in a row as one.
 //
 // If the guard rejects a call, the error matches breaker.ErrRejected, and its code is Unavailable.
 // The package documentation says which codes of other errors count as failures.
@@ -26,7 +26,7 @@ func GuardUnary(g breaker.Guard) grpc.UnaryClientInterceptor {
 	var outage outageFilter
 	return func(ctx context.Context, method string, request, reply any, conn *grpc.ClientConn, invoke grpc.UnaryInvoker, options ...grpc.CallOption) error {
 		return guarded(ctx, g, func(permit *sharedPermit) error {
-			ctx, filter := outage.watch(ctx, g)
+			ctx, filter := outage.watch(ctx)
 			var e exchange
 			err := invoke(ctx, method, request, reply, conn, e.observe(options)...)
 			permit.done(ctx, filter(e.errorToReport(request, err)))
@@ -45,7 +45,7 @@ func GuardStream(g breaker.Guard) grpc.StreamClientInterceptor {
 			return nil, err
 		}
 		var e exchange
-		ctx, filter := outage.watch(ctx, g)
+		ctx, filter := outage.watch(ctx)
 		s := &watchedStream{desc: desc, onAnswer: func() {
 			outage.recordSuccess()
 			permit.answered()

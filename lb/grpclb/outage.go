@@ -7,17 +7,15 @@ import (
 
 	"google.golang.org/grpc/connectivity"
 
-	"github.com/parley-go/parley/breaker"
 	"github.com/parley-go/parley/internal/callerror"
 	"github.com/parley-go/parley/lb"
 )
 
-// An outageFilter keeps the failures of one server from opening the breaker of the whole service.
+// An outageFilter keeps the failures of some servers from opening the breaker of the whole service.
 // They often come in a row, because a failure is faster than a success and timeouts come late.
 type outageFilter struct {
-	mu      sync.Mutex
-	first   string // the server of the first failure since the last success
-	several bool   // another server has failed as well
+	mu     sync.Mutex
+	failed map[string]bool // the servers that have failed since the last success
 }
 
 // A route tells an interceptor which server the picker has chosen for a call.
@@ -35,11 +33,8 @@ func setRoute(ctx context.Context, p *picker, server string) {
 	}
 }
 
-// watch returns the context for a call, and a function that converts the call's result for g.
-func (f *outageFilter) watch(ctx context.Context, g breaker.Guard) (context.Context, func(error) error) {
-	if _, ok := g.(*breaker.Breaker); !ok {
-		return ctx, func(err error) error { return err }
-	}
+// watch returns the context for a call, and a function that converts its result for the guard.
+func (f *outageFilter) watch(ctx context.Context) (context.Context, func(error) error) {
 	chosen := new(atomic.Pointer[route])
 	return context.WithValue(ctx, routeKey{}, chosen), func(err error) error {
 		switch callerror.Of(ctx, err) {
@@ -47,8 +42,13 @@ func (f *outageFilter) watch(ctx context.Context, g breaker.Guard) (context.Cont
 			f.recordSuccess()
 		case callerror.Rejected, callerror.Canceled:
 		default:
-			if r := chosen.Load(); r != nil && f.recordFailure(r.server) && r.hasAlternative() {
-				return callerror.Reject(err)
+			r := chosen.Load()
+			if r == nil {
+				return err
+			}
+			repeated := f.recordFailure(r)
+			if repeated {
+				return callerror.RepeatedFailure(err)
 			}
 		}
 		return err
@@ -58,25 +58,28 @@ func (f *outageFilter) watch(ctx context.Context, g breaker.Guard) (context.Cont
 func (f *outageFilter) recordSuccess() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.first, f.several = "", false
+	f.failed = nil
 }
 
-// recordFailure reports whether this server, and no other, had failed since the last success.
-func (f *outageFilter) recordFailure(server string) (repeated bool) {
+// recordFailure reports whether the failure follows another one, while a server that has not failed
+// can take calls.
+func (f *outageFilter) recordFailure(r *route) (repeated bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.first == "" {
-		f.first = server
+	if f.failed == nil {
+		f.failed = map[string]bool{r.server: true}
 		return false
 	}
-	f.several = f.several || server != f.first
-	return !f.several
+	f.failed[r.server] = true
+	return r.picker.hasAlternativeTo(f.failed)
 }
 
-// hasAlternative reports whether another server can take calls.
-func (r *route) hasAlternative() bool {
-	for b := range r.picker.conn.balancer.Backends() {
-		if b.Name != r.server && b.State == lb.Available && r.picker.servers[b.Name].ConnectivityState == connectivity.Ready {
+// hasAlternativeTo reports whether another server can take calls. A server without a share, such as
+// one in another zone, replaces only a single server. It gets no calls, so it would hide an outage.
+func (p *picker) hasAlternativeTo(failed map[string]bool) bool {
+	for b := range p.conn.balancer.Backends() {
+		isReady := b.State == lb.Available && p.servers[b.Name].ConnectivityState == connectivity.Ready
+		if isReady && !failed[b.Name] && (b.Share > 0 || len(failed) == 1) {
 			return true
 		}
 	}

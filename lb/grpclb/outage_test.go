@@ -17,8 +17,16 @@ import (
 	"github.com/parley-go/parley/lb/grpclb"
 )
 
-func TestOneServerDoesNotOpenTheBreakerOfTheService(t *testing.T) {
-	for failing, want := range map[string]uint64{"a": 0, "abc": 1} {
+// A wrappedGuard hides the type of a guard, as tracing does.
+type wrappedGuard struct{ breaker.Guard }
+
+func TestOnlyAnOutageOpensTheBreakerOfTheService(t *testing.T) {
+	t.Run("plain", func(t *testing.T) { testOutage(t, func(g breaker.Guard) breaker.Guard { return g }) })
+	t.Run("wrapped", func(t *testing.T) { testOutage(t, func(g breaker.Guard) breaker.Guard { return wrappedGuard{g} }) })
+}
+
+func testOutage(t *testing.T, wrap func(breaker.Guard) breaker.Guard) {
+	for failing, want := range map[string]uint64{"a": 0, "ab": 0, "abc": 1} {
 		synctest.Test(t, func(t *testing.T) {
 			b, err := breaker.New(breaker.Config{})
 			require.NoError(t, err)
@@ -30,7 +38,7 @@ func TestOneServerDoesNotOpenTheBreakerOfTheService(t *testing.T) {
 				time.Sleep(time.Second)
 				return nil
 			}}
-			p.start(t, "parley", grpc.WithUnaryInterceptor(grpclb.GuardUnary(b)))
+			p.start(t, "parley", grpc.WithUnaryInterceptor(grpclb.GuardUnary(wrap(b))))
 			var calls sync.WaitGroup
 			for range 60 {
 				calls.Go(func() { _, _ = p.get(t.Context(), "") })

@@ -104,8 +104,12 @@ func (c *clientConn) setServers(children []endpointsharding.ChildState) error {
 	}
 	backends := []lb.Backend{}
 	servers := map[string]server{}
+	names := map[string]bool{}
+	for backend := range c.balancer.Backends() {
+		names[backend.Name] = true
+	}
 	for _, child := range children {
-		backend := backendOf(child.Endpoint)
+		backend := backendOf(child.Endpoint, names)
 		if _, duplicate := servers[backend.Name]; duplicate {
 			continue
 		}
@@ -151,17 +155,21 @@ func (c *clientConn) wakeCallsSoon() {
 type backendKey struct{}
 
 // WithBackend adds the zone, the weight and the priority of a server to an endpoint. It is for
-// resolvers that know them. The name of the backend is always the first address of the endpoint.
+// resolvers that know them. The name of the backend is always the first address that the endpoint had
+// when it appeared.
 func WithBackend(endpoint resolver.Endpoint, backend lb.Backend) resolver.Endpoint {
 	endpoint.Attributes = endpoint.Attributes.WithValue(backendKey{}, &backend)
 	return endpoint
 }
 
-func backendOf(endpoint resolver.Endpoint) lb.Backend {
+// backendOf keeps a name that is in use, so that a server keeps its state if the resolver reorders its
+// addresses.
+func backendOf(endpoint resolver.Endpoint, namesInUse map[string]bool) lb.Backend {
 	var backend lb.Backend
 	if b, ok := endpoint.Attributes.Value(backendKey{}).(*lb.Backend); ok {
 		backend = *b
 	}
-	backend.Name = endpoint.Addresses[0].Addr
+	named := slices.IndexFunc(endpoint.Addresses, func(a resolver.Address) bool { return namesInUse[a.Addr] })
+	backend.Name = endpoint.Addresses[max(named, 0)].Addr
 	return backend
 }

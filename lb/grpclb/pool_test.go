@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -112,4 +113,26 @@ func (p *pool) upload(ctx context.Context, pause time.Duration, last string) err
 	_ = stream.SendMsg(wrapperspb.String(last))
 	_ = stream.CloseSend()
 	return stream.RecvMsg(new(wrapperspb.StringValue))
+}
+
+func TestServerKeepsItsNameIfItsAddressesAreReordered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := new(pool)
+		p.start(t, "parley")
+		resolve := func(first, second string) {
+			p.resolver.UpdateState(resolver.State{Endpoints: []resolver.Endpoint{
+				{Addresses: []resolver.Address{{Addr: first}, {Addr: second}}},
+				{Addresses: []resolver.Address{{Addr: "c"}}},
+			}})
+			synctest.Wait()
+		}
+		resolve("b", "a")
+		require.NoError(t, p.balancer().Drain("b"))
+		resolve("a", "b")
+		for range 20 {
+			server, err := p.get(t.Context(), "")
+			require.NoError(t, err)
+			require.Equal(t, "c", server)
+		}
+	})
 }
