@@ -19,8 +19,34 @@ import (
 // handler is a child span "process <topic>", so retries show. Consumers use the TracerProvider that was
 // given to otel.SetTracerProvider.
 //
-// If the headers would exceed pubsub.MaxHeaders, Append leaves out the baggage, or the whole trace.
-func Broker(b pubsub.Broker) pubsub.Broker { return &broker{b} }
+// A message whose headers already have a trace keeps it, for example a message from an outbox. If the
+// headers would exceed pubsub.MaxHeaders, Append leaves out the baggage, or the whole trace.
+//
+// The result is a pubsub.BatchAppender if b is one, and a pubsub.Admin if b is one. A batch has one span.
+func Broker(b pubsub.Broker) pubsub.Broker {
+	traced := &broker{b}
+	batches, hasBatches := b.(pubsub.BatchAppender)
+	admin, hasAdmin := b.(pubsub.Admin)
+	switch {
+	case hasBatches && hasAdmin:
+		return &struct {
+			*broker
+			batchAppender
+			pubsub.Admin
+		}{traced, batchAppender{batches}, admin}
+	case hasBatches:
+		return &struct {
+			*broker
+			batchAppender
+		}{traced, batchAppender{batches}}
+	case hasAdmin:
+		return &struct {
+			*broker
+			pubsub.Admin
+		}{traced, admin}
+	}
+	return traced
+}
 
 // MessageContext returns ctx with the trace of a message in place of its own. Use it in loops over Read
 // and Follow. If the message has no trace, the result has none.
@@ -44,13 +70,41 @@ func (b *broker) Append(ctx context.Context, topic, key string, value []byte, he
 	})
 }
 
-// addTrace returns the headers with as much of the trace as fits.
+type batchAppender struct{ next pubsub.BatchAppender }
+
+func (b batchAppender) AppendBatch(ctx context.Context, topic string, records []pubsub.Record) ([]pubsub.Offset, error) {
+	appendWithTrace := func(ctx context.Context) ([]pubsub.Offset, error) {
+		traced := slices.Clone(records)
+		for i := range traced {
+			traced[i].Headers = addTrace(ctx, topic, traced[i].Headers)
+		}
+		return b.next.AppendBatch(ctx, topic, traced)
+	}
+	if !trace.SpanContextFromContext(ctx).IsValid() {
+		return appendWithTrace(ctx) // there can be baggage
+	}
+	ctx, span := start(ctx, "send "+topic, trace.SpanKindProducer, messagingAttributes("send", topic)...)
+	span.SetAttributes(attribute.Int("messaging.batch.message_count", len(records)))
+	return run(ctx, span, func() ([]pubsub.Offset, error) { return appendWithTrace(ctx) })
+}
+
+// addTrace returns the headers with as much of the trace as fits. It replaces neither a trace nor a
+// header that the caller has set.
 func addTrace(ctx context.Context, topic string, headers []pubsub.Header) []pubsub.Header {
+	given := propagation.MapCarrier{}
+	for _, h := range headers {
+		given[h.Name] = h.Value
+	}
+	if trace.SpanContextFromContext(propagator().Extract(context.Background(), given)).IsValid() {
+		return headers
+	}
 	for _, p := range []propagation.TextMapPropagator{propagator(), propagation.TraceContext{}} {
 		values, all := propagation.MapCarrier{}, slices.Clip(headers)
 		p.Inject(ctx, values)
 		for name, value := range values {
-			all = append(all, pubsub.Header{Name: name, Value: value})
+			if given[name] == "" {
+				all = append(all, pubsub.Header{Name: name, Value: value})
+			}
 		}
 		if pubsub.CheckMessage(topic, "", nil, all...) == nil {
 			return all
@@ -86,7 +140,8 @@ func (b *broker) Consume(ctx context.Context, topic string, group pubsub.Group, 
 
 func messagingAttributes(operation, topic string) []attribute.KeyValue {
 	return []attribute.KeyValue{
-		attribute.String("messaging.system", "parley"),
+		attribute.String("messaging.system.name", "parley"),
+		attribute.String("messaging.system", "parley"), // the name in older conventions
 		attribute.String("messaging.operation.name", operation),
 		attribute.String("messaging.operation.type", operation),
 		attribute.String("messaging.destination.name", topic),

@@ -84,3 +84,49 @@ func TestTraceIsLeftOutIfItDoesNotFit(t *testing.T) {
 	}
 	require.Equal(t, []bool{true, false}, traced)
 }
+
+func TestBrokerHasTheInterfacesOfTheWrappedOne(t *testing.T) {
+	var log *pubsub.Log
+	type batches struct {
+		pubsub.Broker
+		pubsub.BatchAppender
+	}
+	type admin struct {
+		pubsub.Broker
+		pubsub.Admin
+	}
+	interfacesOf := func(b pubsub.Broker) (has [2]bool) {
+		_, has[0] = b.(pubsub.BatchAppender)
+		_, has[1] = b.(pubsub.Admin)
+		return has
+	}
+	for _, b := range []pubsub.Broker{log, batches{}, admin{}, struct{ pubsub.Broker }{}} {
+		require.Equal(t, interfacesOf(b), interfacesOf(tracing.Broker(b)), "%T", b)
+	}
+}
+
+func TestMessagesGetTheTraceUnlessTheyHaveOne(t *testing.T) {
+	const earlier = "11112222333344445555666677778888"
+	exporter := record(t)
+	broker, closeBroker := openBroker(t, t.TempDir())
+	defer closeBroker()
+	ctx, span := otel.Tracer("").Start(t.Context(), "relay")
+	header := pubsub.Header{Name: "traceparent", Value: "00-" + earlier + "-1111222233334444-01"}
+	_, err := broker.Append(ctx, "orders", "", nil, header)
+	require.NoError(t, err)
+	records := []pubsub.Record{{}, {Headers: []pubsub.Header{header}}, {}}
+	_, err = broker.(pubsub.BatchAppender).AppendBatch(ctx, "orders", records)
+	require.NoError(t, err)
+	require.Empty(t, records[0].Headers, "the caller's records are unchanged")
+
+	var traces []string
+	for m, err := range broker.Read(ctx, "orders", nil) {
+		require.NoError(t, err)
+		traces = append(traces, trace.SpanContextFromContext(tracing.MessageContext(ctx, m)).TraceID().String())
+	}
+	relay := span.SpanContext().TraceID().String()
+	require.Equal(t, []string{earlier, relay, earlier, relay}, traces)
+	batch := attributes(spans(exporter)["send orders producer"].Attributes)
+	require.Equal(t, "3", batch["messaging.batch.message_count"])
+	require.Equal(t, "parley", batch["messaging.system.name"])
+}
