@@ -20,7 +20,8 @@
 // Each key has one token bucket. In any time t, all clients together take at most
 // burst + limit*t tokens. Only the clock of the Redis server matters, not those of the
 // clients. A key expires when its bucket is full again. A call takes its tokens once, even if
-// the client sends it again after a lost answer.
+// the client sends it again after a lost answer. Only while its slot of a cluster moves, such a
+// call can take them twice.
 //
 // Stores share their buckets only if they have the same Name and Prefix, whatever the keys
 // contain. If you change the limit of such Stores, buckets keep their tokens, up to the new
@@ -39,6 +40,16 @@
 //
 // If the clock of the Redis server is set forward, the buckets get tokens for that time. If it
 // is set back, they lose none.
+//
+// # Resharding and failover
+//
+// Limits keep working while a cluster moves a slot, and buckets keep their tokens. A call for a key
+// of that slot takes longer, because go-redis first repeats the refused script a few times. With the
+// defaults of go-redis, leave at least 300 ms in Config.Timeout for that.
+//
+// CLUSTER FAILOVER without FORCE or TAKEOVER loses no writes, and neither does Valkey's SENTINEL
+// FAILOVER name COORDINATED. The plain SENTINEL FAILOVER loses the writes of about a second, so the
+// buckets get those tokens back.
 //
 // With Redis Cluster, set ClusterOptions.ClusterStateReloadInterval to a few seconds. By
 // default, go-redis can take a minute to find the new primary after a failover.

@@ -46,6 +46,11 @@ func (s *Store) unhashedBucket(ctx context.Context, key, bucket string) (string,
 	if name == bucket || strings.Contains(name, reserved) {
 		return "", nil
 	}
+	return s.get(ctx, name)
+}
+
+// get returns the value of a key, or "" if there is none.
+func (s *Store) get(ctx context.Context, name string) (string, error) {
 	return s.client.Eval(ctx, "return redis.call('GET', KEYS[1]) or ''", []string{name}).Text()
 }
 

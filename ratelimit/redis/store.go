@@ -129,8 +129,9 @@ func gcd(a, b int64) int64 {
 // always allowed and takes nothing. If n is more than the burst, it is never allowed. Of a
 // key with more than 1,024 bytes or with stray braces, only a hash is stored.
 //
-// Take needs one round trip to the Redis server, or two for such a key. It returns when ctx
-// ends or after Config.Timeout, whatever the timeouts of the client are.
+// Take needs one round trip to the Redis server, or two for such a key. It needs more while
+// the slot of the key moves in a cluster. It returns when ctx ends or after Config.Timeout,
+// whatever the timeouts of the client are.
 //
 // Take returns an error if it could not decide, unless Config.FailOpen is set. Tokens may
 // have been taken nevertheless, if only the answer was lost.
@@ -184,18 +185,26 @@ func (s *Store) run(ctx context.Context, key string, n int) ([]int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, s.config.Timeout)
 	defer cancel()
 	keys := s.scriptKeys(key, rng.Text())
-	resendMillis := s.config.Timeout.Milliseconds() + 1 // the client sends nothing after ctx has ended
 	result, err := wait.Call(ctx, func() ([]int64, error) {
 		unhashed, err := s.unhashedBucket(ctx, key, keys[0])
 		if err != nil {
 			return nil, err
 		}
-		return s.script.Run(ctx, s.client, keys, s.unitsPerMicro, s.unitsPerToken, s.config.Burst, n, s.id, resendMillis, unhashed).Int64Slice()
+		result, err := s.runScript(ctx, keys, n, unhashed)
+		if isSlotMoving(err) {
+			return s.takeWhileSlotMoves(ctx, keys, n, unhashed)
+		}
+		return result, err
 	})
 	if err == nil && len(result) != 3 {
 		err = fmt.Errorf("the script returned %d numbers, want 3", len(result))
 	}
 	return result, err
+}
+
+func (s *Store) runScript(ctx context.Context, keys []string, n int, unhashed string) ([]int64, error) {
+	resendMillis := s.config.Timeout.Milliseconds() + 1 // the client sends nothing after ctx has ended
+	return s.script.Run(ctx, s.client, keys, s.unitsPerMicro, s.unitsPerToken, s.config.Burst, n, s.id, resendMillis, unhashed).Int64Slice()
 }
 
 // failure returns the error of Take if it could not decide. It says nothing about the service

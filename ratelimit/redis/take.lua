@@ -7,6 +7,8 @@
 -- whose name contains its ID. KEYS[4] exists if this call has already taken its tokens, and
 -- the client has sent it again.
 --
+-- While the slot of a cluster moves, the client chooses the bucket and passes only that key.
+--
 -- The value of a bucket is "level unitsPerToken time". level is how full the bucket was at
 -- that time, in units. time is in microseconds on the clock of this server. All numbers are
 -- integers below 2^53, which Lua represents exactly.
@@ -21,14 +23,19 @@ if clock.err then
 end
 local now = clock[1] * 1000000 + clock[2]
 
-local key, value = KEYS[3], redis.call('GET', KEYS[3])
-if not value and (redis.call('GET', KEYS[2]) or limitID) == limitID then
-	key, value = KEYS[1], redis.call('GET', KEYS[1])
+local ownerKey, ownBucketKey, takeKey = KEYS[2], KEYS[3], KEYS[4]
+local function get(name)
+	return name and redis.call('GET', name)
+end
+
+local key, value = ownBucketKey, get(ownBucketKey)
+if not value and (get(ownerKey) or limitID) == limitID then
+	key, value = KEYS[1], get(KEYS[1])
 	if not value and unhashed ~= '' then
 		value = unhashed
 	end
 end
-if redis.call('GET', KEYS[4]) then
+if get(takeKey) then
 	n = 0
 end
 
@@ -36,8 +43,8 @@ end
 local function save(level)
 	local millisUntilFull = string.format('%.0f', math.ceil((size - level) / unitsPerMicro / 1000) + 1)
 	redis.call('SET', key, string.format('%.0f %.0f %.0f', level, unitsPerToken, now), 'PX', millisUntilFull)
-	if key == KEYS[1] then
-		redis.call('SET', KEYS[2], limitID, 'PX', millisUntilFull)
+	if ownerKey and key == KEYS[1] then
+		redis.call('SET', ownerKey, limitID, 'PX', millisUntilFull)
 	end
 end
 
@@ -71,7 +78,7 @@ level = level - n * unitsPerToken
 if n > 0 or clockWentBack then
 	save(level)
 end
-if n > 0 then
-	redis.call('SET', KEYS[4], '1', 'PX', resendMillis)
+if takeKey and n > 0 then
+	redis.call('SET', takeKey, '1', 'PX', resendMillis)
 end
 return {1, math.floor(level / unitsPerToken), 0}
