@@ -56,8 +56,26 @@ func startProxy(t *testing.T, s *service, config lb.Config, policy retry.Policy)
 	})
 }
 
+// startBare returns a client that has a balancer, but neither retries nor breakers.
+func startBare(t *testing.T, s *service, config lb.Config, _ retry.Policy) client {
+	balancer, next := startHTTPServers(t, s, config, 1)
+	return httpClient(lb.RoundTripperFunc(balancer, callID, next))
+}
+
+func callID(r *http.Request) string { return r.URL.RawQuery }
+
 // startHTTP starts the servers, and returns the transport of docs/resilience.md.
 func startHTTP(t *testing.T, s *service, config lb.Config, policy retry.Policy, version int) http.RoundTripper {
+	balancer, next := startHTTPServers(t, s, config, version)
+	breakers, err := breaker.NewKeyed[string](breaker.KeyedConfig{})
+	require.NoError(t, err)
+	next = breaker.RoundTripperFunc(func(r *http.Request) breaker.Guard { return breakers.Get(r.URL.Host) }, next)
+	next = lb.RoundTripperFunc(balancer, callID, next)
+	return lb.AvoidTried(retry.RoundTripper(policy, next))
+}
+
+// startHTTPServers starts the servers, and returns their balancer and a transport that reaches them.
+func startHTTPServers(t *testing.T, s *service, config lb.Config, version int) (*lb.Balancer, http.RoundTripper) {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(version == 1)
 	protocols.SetUnencryptedHTTP2(version == 2)
@@ -71,16 +89,11 @@ func startHTTP(t *testing.T, s *service, config lb.Config, policy retry.Policy, 
 	}
 	balancer, err := lb.New(config, backends...)
 	require.NoError(t, err)
-	breakers, err := breaker.NewKeyed[string](breaker.KeyedConfig{})
-	require.NoError(t, err)
-
-	next := breaker.RoundTripperFunc(func(r *http.Request) breaker.Guard { return breakers.Get(r.URL.Host) }, &http.Transport{
+	return balancer, &http.Transport{
 		Protocols:           protocols,
 		MaxIdleConnsPerHost: 200,
 		DialContext:         func(ctx context.Context, _, address string) (net.Conn, error) { return s.dial(ctx, address) },
-	})
-	next = lb.RoundTripperFunc(balancer, func(r *http.Request) string { return r.URL.RawQuery }, next)
-	return lb.AvoidTried(retry.RoundTripper(policy, next))
+	}
 }
 
 func httpHandler(s *service, b *backend) http.HandlerFunc {

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing/synctest"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 const (
 	latency      = 25 * time.Millisecond
 	streamLength = 1200 * time.Millisecond // longer than the timeout of an attempt
+	dialTimeout  = 30 * time.Second        // as in http.DefaultTransport
 	bufferSize   = 16 << 10                // of a connection
 )
 
@@ -29,7 +31,7 @@ func (k kind) content() string {
 	return ""
 }
 
-// A service has three backends, and counts how often each call has run.
+// A service has several backends, and counts how often each call has run.
 type service struct {
 	backends []*backend
 
@@ -45,9 +47,18 @@ type backend struct {
 	calls    atomic.Int64
 }
 
-func newService() *service {
+// newService returns a service with the backends a:80, b:80 and so on.
+func newService(size int) *service {
+	var names []string
+	for i := range size {
+		names = append(names, fmt.Sprintf("%c:80", 'a'+i))
+	}
+	return newServiceAt(names...)
+}
+
+func newServiceAt(names ...string) *service {
 	s := &service{runs: map[string]int{}}
-	for _, name := range []string{"a:80", "b:80", "c:80"} {
+	for _, name := range names {
 		b := &backend{name: name, listener: bufconn.Listen(bufferSize)}
 		b.inject(healthy)
 		s.backends = append(s.backends, b)
@@ -58,7 +69,7 @@ func newService() *service {
 func (b *backend) inject(f fault) {
 	b.fault.Store(&f)
 	switch f {
-	case refusing:
+	case refusing, unroutable, silent:
 		go b.shutDown()
 		synctest.Wait()
 	case draining:
@@ -68,6 +79,15 @@ func (b *backend) inject(f fault) {
 
 func (s *service) dial(ctx context.Context, address string) (net.Conn, error) {
 	i := slices.IndexFunc(s.backends, func(b *backend) bool { return b.name == address })
+	switch *s.backends[i].fault.Load() {
+	case unroutable:
+		return nil, &net.OpError{Op: "dial", Err: syscall.ENETUNREACH}
+	case silent:
+		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+		defer cancel()
+		<-ctx.Done()
+		return nil, &net.OpError{Op: "dial", Err: ctx.Err()}
+	}
 	conn, err := s.backends[i].listener.DialContext(ctx)
 	if err != nil {
 		return nil, &net.OpError{Op: "dial", Err: err}

@@ -29,17 +29,19 @@ const (
 	stream kind = "stream"
 )
 
-// A fault is what the first of the three backends does wrong.
+// A fault is what a backend does wrong.
 type fault string
 
 const (
-	healthy   fault = "healthy"
-	refusing  fault = "refusing"  // accepts no connections
-	rejecting fault = "rejecting" // says at once that it has too many calls, and asks for 30 s
-	failing   fault = "failing"   // runs the call, and says at once that it is unavailable
-	slow      fault = "slow"      // takes 20 times as long
-	hanging   fault = "hanging"   // runs the call, and never answers
-	draining  fault = "draining"  // shuts down gracefully while calls are running
+	healthy    fault = "healthy"
+	refusing   fault = "refusing"   // accepts no connections
+	unroutable fault = "unroutable" // has an address to which the client has no route
+	silent     fault = "silent"     // ignores attempts to connect
+	rejecting  fault = "rejecting"  // says at once that it has too many calls, and asks for 30 s
+	failing    fault = "failing"    // runs the call, and says at once that it is unavailable
+	slow       fault = "slow"       // takes 20 times as long
+	hanging    fault = "hanging"    // runs the call, and never answers
+	draining   fault = "draining"   // shuts down gracefully while calls are running
 )
 
 // A call is one operation of the client, with all its attempts.
@@ -64,19 +66,20 @@ func fewestInFlight(_ lb.Request, candidates []lb.Candidate) (best int) {
 	return best
 }
 
+var policies = []lb.Policy{
+	lb.LatencyAware{},
+	lb.RoundRobin{},
+	lb.Weighted{},
+	lb.Random{},
+	lb.LeastConnections{},
+	lb.PowerOfTwo{},
+	lb.ConsistentHash{},
+	lb.Maglev{},
+	lb.PolicyFunc(fewestInFlight),
+}
+
 func TestCallsSurviveOneFaultyBackend(t *testing.T) {
 	protocols := map[string]protocol{"http1": startHTTP1, "http2": startHTTP2, "proxy": startProxy, "grpc": startGRPC}
-	policies := []lb.Policy{
-		lb.LatencyAware{},
-		lb.RoundRobin{},
-		lb.Weighted{},
-		lb.Random{},
-		lb.LeastConnections{},
-		lb.PowerOfTwo{},
-		lb.ConsistentHash{},
-		lb.Maglev{},
-		lb.PolicyFunc(fewestInFlight),
-	}
 	for name, start := range protocols {
 		for _, policy := range policies {
 			for _, k := range []kind{unary, upload, stream} {
@@ -102,10 +105,10 @@ func testCell(t *testing.T, start protocol, policy lb.Policy, k kind, f fault) {
 		require.NoError(t, err)
 		retries.Budget, warmUp, calls = budget, 100, 400
 	}
-	s := newService()
+	s := newService(3)
 	t.Cleanup(func() { time.Sleep(time.Minute) }) // lets the goroutines of closed connections end
 	send := start(t, s, lb.Config{Policy: policy, Seed: 1}, retries)
-	for c, err := range sendCalls(t, send, k, 0, warmUp) {
+	for c, err := range sendCalls(t, send, k, 100, 0, warmUp) {
 		require.NoError(t, err, "call %s before the fault", c.id)
 	}
 
@@ -114,7 +117,7 @@ func testCell(t *testing.T, start protocol, policy lb.Policy, k kind, f fault) {
 	faulty.inject(f)
 	var repeatable int
 	var failures []error
-	for c, err := range sendCalls(t, send, k, warmUp, calls) {
+	for c, err := range sendCalls(t, send, k, 100, warmUp, calls) {
 		if c.repeatable {
 			repeatable++
 			if err != nil {
@@ -135,8 +138,8 @@ func testCell(t *testing.T, start protocol, policy lb.Policy, k kind, f fault) {
 	}
 }
 
-// sendCalls starts 100 calls a second, of which every fourth is not repeatable, and waits for them.
-func sendCalls(t *testing.T, send client, k kind, first, count int) map[call]error {
+// sendCalls starts rate calls a second, of which every fourth is not repeatable, and waits for them.
+func sendCalls(t *testing.T, send client, k kind, rate, first, count int) map[call]error {
 	results := map[call]error{}
 	var mu sync.Mutex
 	var running sync.WaitGroup
@@ -150,7 +153,7 @@ func sendCalls(t *testing.T, send client, k kind, first, count int) map[call]err
 			defer mu.Unlock()
 			results[c] = err
 		})
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(time.Second / time.Duration(rate))
 	}
 	running.Wait()
 	return results
