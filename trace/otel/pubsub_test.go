@@ -24,7 +24,7 @@ func openBroker(t *testing.T, dir string) (pubsub.Broker, func() error) {
 }
 
 func TestBrokerPassesTheSuite(t *testing.T) {
-	pubsubtest.TestBroker(t, pubsubtest.Config{Open: openBroker, VirtualTime: true})
+	pubsubtest.TestBroker(t, pubsubtest.Config{Open: openBroker, VirtualTime: true, Extended: true})
 }
 
 func TestDeliveriesContinueTheTraceAfterARestart(t *testing.T) {
