@@ -63,8 +63,8 @@ func answers(address string) bool {
 	return strings.HasPrefix(answer, "+PONG")
 }
 
-// freePort returns a free port of at most 55,535, because the servers of a cluster also use
-// the port that is 10,000 higher.
+// freePort returns a free port. The port that is 10,000 higher is free as well, because the
+// servers of a cluster use both.
 func freePort() (string, error) {
 	for {
 		free, err := net.Listen("tcp", "127.0.0.1:0")
@@ -73,8 +73,9 @@ func freePort() (string, error) {
 		}
 		port := free.Addr().(*net.TCPAddr).Port
 		defer func() { _ = free.Close() }() // not earlier, or the next attempt could get the same port
-		if port+10_000 <= 65_535 {
-			return strconv.Itoa(port), nil
+		bus, err := net.Listen("tcp", net.JoinHostPort("127.0.0.1", strconv.Itoa(port+10_000)))
+		if err == nil {
+			return strconv.Itoa(port), bus.Close()
 		}
 	}
 }
