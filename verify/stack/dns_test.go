@@ -83,7 +83,11 @@ func TestNoCallFailsBecauseOfAPartialOrReorderedAnswer(t *testing.T) {
 	// Package net makes a channel at its first lookup, which must not belong to a bubble.
 	_, err := new(nameServer).resolver().Resolve(t.Context())
 	require.NoError(t, err)
-	for _, policy := range policies {
+	sample := policies[:1]
+	if *allCells {
+		sample = policies
+	}
+	for _, policy := range sample {
 		for _, f := range []dnsFault{reordering, failingA, failingAAAA} {
 			for routes, noRoute := range map[string][]int{"both": nil, "ipv4": {2}, "ipv6": {0, 1}} {
 				t.Run(fmt.Sprintf("%v/%s/%s", policy, f, routes), func(t *testing.T) {

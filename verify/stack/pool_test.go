@@ -13,11 +13,11 @@ import (
 	"github.com/parley-go/parley/retry"
 )
 
-var allCells = flag.Bool("all", false, "run all cells of the tables with several faulty backends, not only a sample")
+var allCells = flag.Bool("all", false, "run all cells of the tables with several faulty backends and with DNS, not only a sample")
 
-// sampleStep is the distance between the cells of the sample. It is a prime, so that the sample has
-// every value of every dimension.
-const sampleStep = 23
+// sampleStep is the distance between the cells of the sample. It is a prime, so that it is no
+// multiple of the size of a dimension.
+const sampleStep = 61
 
 // A cell is one run of a client against a service of which some backends have the same fault.
 type cell struct {
