@@ -1,8 +1,9 @@
-// Command client shows an http.Client whose callers do not notice that a server misbehaves.
+// Command client shows an http.Client that keeps working while a server misbehaves.
 //
 // The client calls a service that runs on three servers. Server 3 is slow, full, failing, hanging or
-// gone. The other two get its requests, and every request is answered. The layers of the client and
-// their order are explained in docs/resilience.md.
+// gone. The other two get its requests, and every request of the demo is answered. Callers would
+// notice the status 500, which the client does not repeat, and more failures at once than the retry
+// budget allows. docs/resilience.md explains the layers of the client and their order.
 //
 //	go -C examples run ./client  # takes a few seconds
 package main
@@ -21,7 +22,7 @@ import (
 	"github.com/parley-go/parley/retry"
 )
 
-const help = `client shows an HTTP client whose callers do not notice a broken server. It takes no arguments.`
+const help = `client shows an HTTP client that keeps working while a server is broken. It takes no arguments.`
 
 func main() { cli.MainWithoutArguments("client", help, run) }
 
@@ -35,7 +36,7 @@ func newClient(servers []lb.Backend) (*http.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	budget, err := retry.NewBudget(retry.BudgetConfig{}) // at most 10% more calls
+	budget, err := retry.NewBudget(retry.BudgetConfig{}) // 10% more calls, or one a second
 	if err != nil {
 		return nil, err
 	}
