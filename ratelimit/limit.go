@@ -83,7 +83,8 @@ func (l Limit) check(name string) error {
 	}
 	if l.periodLacksUnit() {
 		return invalid(name+".Period", l.Period, fmt.Sprintf(
-			`written with its unit (%d without a unit means nanoseconds; in a file, use LimitText and "%d/%[1]ds")`, int64(l.Period), l.Events))
+			`written with its unit (%d without a unit means nanoseconds; in a file, use LimitText and "%d/%[1]ds")`, int64(l.Period), l.Events,
+		))
 	}
 	return nil
 }
