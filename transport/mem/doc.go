@@ -16,9 +16,9 @@
 // # Limits
 //
 // From one node to another, at most 8,192 one-way messages or 32 MiB can wait for the handler,
-// and at most 4,096 calls can be in flight. Beyond that, Send and Call return
-// transport.ErrOverflow. If a handler blocks, this may happen at half of these limits. A body has
-// at most transport.DefaultMaxMessage bytes.
+// and at most 4,096 calls or 256 MiB of requests can be in flight. Beyond that, Send and Call
+// return transport.ErrOverflow. If a handler blocks, this may happen at half of the limits for
+// messages. A body has at most transport.DefaultMaxMessage bytes.
 //
 // If a node closes and joins again under the same name, the messages that it sent before are
 // handled first.
