@@ -127,8 +127,8 @@ func TestFullNodeRefusesLargeBodiesAndServesSmallOnes(t *testing.T) {
 	require.ErrorContains(t, err, "MaxMemory")
 	require.ErrorContains(t, node.Send("other", "s", large), "MaxMemory")
 	require.NoError(t, other.Send("node", "s", large))
-	require.NoError(t, other.Send("node", "s", []byte{1}))
-	require.Equal(t, 1, <-sizes)
+	require.NoError(t, other.Send("node", "s", large[:30_000]), "follows on the stream for large bodies")
+	require.Equal(t, 30_000, <-sizes)
 	_, err = other.Call(t.Context(), "node", "echo", large[:30_000])
 	require.NoError(t, err)
 

@@ -69,6 +69,20 @@ func (r *frameReader) next() (*incomingFrame, error) {
 	}
 }
 
+// reserveFrame counts the memory for a body of n bytes, and returns false if the peer has no room.
+// The smallest buffer is not counted, so that small messages also pass on the stream for large ones.
+func (r *frameReader) reserveFrame(n int) bool {
+	capacity := bufferCapacity(n)
+	if capacity == smallestBuffer {
+		return true
+	}
+	if !r.memory.reserve(capacity) {
+		return false
+	}
+	r.reserved = capacity
+	return true
+}
+
 // releaseFrame stops counting the memory of the last frame.
 func (r *frameReader) releaseFrame() {
 	if r.reserved > 0 {
@@ -133,12 +147,10 @@ func (r *frameReader) readLarge(start []byte, size int) error {
 		return r.discard(start, size)
 	}
 	rest := size - headerSize // the body and the checksum
-	capacity := bufferCapacity(rest)
-	if !r.memory.reserve(capacity) {
+	if !r.reserveFrame(rest) {
 		f.body, f.noRoom = nil, true
 		return r.discard(start, size)
 	}
-	r.reserved = capacity
 	b := r.allocate(min(rest, firstAllocation))
 	b.bytes = append(b.bytes, f.body...)
 	for len(b.bytes) < rest {
