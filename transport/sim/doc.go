@@ -45,12 +45,14 @@
 // A node also has a disk and a wall clock. The field Machine puts raft/wal, a pubsub.Log or a whole
 // server on it:
 //
-//		log, err := wal.Open("/data", wal.Config{Machine: w.Join("a")})
+//	log, err := wal.Open("/data", wal.Config{Machine: w.Join("a")})
 //
-//	  - [World.SetDisk] fills or stalls the disk, [World.Wipe] empties it, and a crash loses what was
-//	    not synced.
-//	  - [World.SetClock] sets the clock, and [Transport.Now] reads it.
-//	  - [World.SetDNS], [World.FailDNS] and [World.Renumber] change names and addresses.
+// A machine has further faults:
+//
+//   - [World.SetDisk] fills or stalls the disk, [World.Wipe] empties it, and a crash loses what was
+//     not synced.
+//   - [World.SetClock] sets the clock, and [Transport.Now] reads it.
+//   - [World.SetDNS], [World.FailDNS] and [World.Renumber] change names and addresses.
 //
 // Package server/servertest draws all these faults at random for a service on package server.
 //
