@@ -42,14 +42,14 @@ func (c *cluster) becomesReady(h *host, limit time.Duration) bool {
 
 // A survey is what the members say about themselves at one time.
 type survey struct {
-	calm  []*host  // are ready, and have no problem in their status
-	texts []string // the complaints and the exits of the other members
-	lines []string // for people
+	calm       []*host // are ready, and have no problem in their status
+	complaints []complaint
+	lines      []string // for people
 }
 
 func (c *cluster) survey() (s survey) {
 	var mu sync.Mutex
-	complaints := map[*host][]string{}
+	complaints := map[*host][]complaint{}
 	c.onMembers(func(h *host, p *process) {
 		list := p.complaints()
 		mu.Lock()
@@ -66,11 +66,11 @@ func (c *cluster) survey() (s survey) {
 			s.lines = append(s.lines, h.name+" has no problems")
 		}
 		if err := h.supervisor.exit(); err != nil {
-			list = append(list, "it has exited: "+err.Error())
+			list = append(list, complaint{text: "it has exited: " + err.Error()})
 		}
-		s.texts = append(s.texts, list...)
-		for _, text := range list {
-			s.lines = append(s.lines, h.name+" says: "+text)
+		s.complaints = append(s.complaints, list...)
+		for _, said := range list {
+			s.lines = append(s.lines, h.name+" says: "+said.text)
 		}
 	}
 	return s

@@ -74,21 +74,23 @@ func (p *process) canStop() bool {
 	return p != nil && p.get(p.Admin, "v1/"+adminapi.PathCanStop).Code == http.StatusOK
 }
 
-// complaints returns the problems in the status, and the reasons why the node is not ready.
-func (p *process) complaints() (list []string) {
+// A complaint is a problem in the status, or a reason why a node is not ready or has exited.
+type complaint struct{ text, details string }
+
+func (p *process) complaints() (list []complaint) {
 	response := p.get(p.Admin, adminapi.PathStatus)
 	var status adminapi.Status
 	if err := json.Unmarshal(response.Body.Bytes(), &status); err != nil || response.Code != http.StatusOK {
-		return []string{fmt.Sprintf("Node.Admin gives no status: %d %s", response.Code, response.Body)}
+		return []complaint{{text: fmt.Sprintf("Node.Admin gives no status: %d %s", response.Code, response.Body)}}
 	}
 	for _, problem := range status.Problems {
-		list = append(list, problem.Part+": "+problem.Text)
+		list = append(list, complaint{problem.Part + ": " + problem.Text, problem.Details})
 	}
 	for _, reason := range status.Ready.Reasons {
-		list = append(list, "not ready: "+reason)
+		list = append(list, complaint{text: "not ready: " + reason})
 	}
 	if len(list) == 0 && !p.ready() {
-		list = append(list, "not ready: /readyz fails")
+		list = append(list, complaint{text: "not ready: /readyz fails"})
 	}
 	return list
 }

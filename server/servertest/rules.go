@@ -57,7 +57,7 @@ func (c *cluster) checkRound(newFault bool) {
 
 func (c *cluster) checkAdvice(said survey) {
 	advice := regexp.MustCompile(`(?i)\brecover\b`)
-	if slices.ContainsFunc(said.texts, advice.MatchString) {
+	if slices.ContainsFunc(said.complaints, func(c complaint) bool { return advice.MatchString(c.text + " " + c.details) }) {
 		c.log.failf(ruleNamed, "a majority has its disks, and a status advises a recovery\n%v", said)
 	}
 }
@@ -66,7 +66,8 @@ func (c *cluster) checkNamed(f *fault, said survey) {
 	if f.word == "" || f.onlyIfUnready && c.allReady() {
 		return
 	}
-	if !slices.ContainsFunc(said.texts, regexp.MustCompile("(?i)"+f.word).MatchString) {
+	word := regexp.MustCompile("(?i)" + f.word)
+	if !slices.ContainsFunc(said.complaints, func(c complaint) bool { return word.MatchString(c.text) }) {
 		words := strings.Split(f.word, "|")
 		c.log.failf(ruleNamed, "%s, and no status has one of the words %q\n%v", f.what, words, said)
 	}
