@@ -23,8 +23,7 @@ func startTestNode(config server.Config) (servertest.Node, error) {
 	if err != nil {
 		return servertest.Node{}, err
 	}
-	page, err := admin.New(admin.Config{}, admin.Raft("state", s.Node), admin.Leases("lease", s.Leases),
-		admin.Gossip("members", s.Cluster), admin.Transport("network", s.Transport))
+	page, err := statusPage(s, admin.Config{})
 	shop := &api{server: s, stock: state}
 	s.Go(shop.deliverRegularly)
 	write := func(ctx context.Context, key string) error {

@@ -9,10 +9,11 @@ import (
 
 // A fault is in force from its action until endFaults.
 type fault struct {
-	what    string  // in words
-	touches []*host // these hosts are not sound
-	mayExit bool    // the nodes of these hosts may exit
-	onLinks bool    // other nodes may be unable to reach these hosts
+	what         string  // in words
+	touches      []*host // these hosts are not sound
+	mayExit      bool    // the nodes of these hosts may exit
+	onLinks      bool    // other nodes may be unable to reach these hosts
+	stillAnswers bool    // these hosts are slow, but other nodes reach them
 	// word is a regular expression that some status or exit must match. It is empty if the service
 	// need not notice the fault.
 	word string
@@ -50,6 +51,11 @@ func (c *cluster) endFaults() {
 
 func (c *cluster) touched(h *host) bool {
 	return slices.ContainsFunc(c.faults, func(f *fault) bool { return slices.Contains(f.touches, h) })
+}
+
+// answers reports whether other nodes can reach a started host for certain.
+func (c *cluster) answers(h *host) bool {
+	return !slices.ContainsFunc(c.faults, func(f *fault) bool { return !f.stillAnswers && slices.Contains(f.touches, h) })
 }
 
 func (c *cluster) linksWork() bool {

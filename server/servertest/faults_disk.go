@@ -3,6 +3,7 @@ package servertest
 import (
 	"bytes"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/internal/faultdisk"
@@ -16,7 +17,7 @@ func (c *cluster) fillDisk(h *host) {
 }
 
 func (c *cluster) stallDisk(h *host) {
-	c.breakDisk(h, &fault{what: "the disk of " + withRole(h) + " stalls", word: "storage|disk"},
+	c.breakDisk(h, &fault{what: "the disk of " + withRole(h) + " stalls", stillAnswers: true, word: "storage|disk"},
 		sim.DiskFaults{Full: h.diskFaults.Full, Stalled: true})
 }
 
@@ -95,8 +96,14 @@ func (c *cluster) wipe(hosts ...*host) {
 		c.world.Wipe(h.name)
 		h.newDisk, h.diskFaults = true, sim.DiskFaults{}
 	}
-	if !c.isMajority(c.withData()) {
+	withData := c.withData()
+	if !c.isMajority(withData) {
 		c.majorityLost = true
+	}
+	if c.majorityLost && c.voters != nil && !slices.ContainsFunc(withData, c.answers) {
+		// Empty first voters that reach no node with data cannot tell this from the first start.
+		c.log.notef("no node with data may be reachable, so remove Config.Voters, as the manual says")
+		c.voters = nil
 	}
 	time.Sleep(3 * time.Second)
 	for _, h := range hosts {

@@ -80,7 +80,7 @@ func (c *cluster) degradeLinks(h *host, how string, faults sim.Faults) {
 		}
 	}
 	what := fmt.Sprintf("the links between %s and %v %s", withRole(h), peers, how)
-	c.begin(&fault{what: what, touches: victim, onLinks: true, end: func() { set(sim.Faults{}) }})
+	c.begin(&fault{what: what, touches: victim, onLinks: true, stillAnswers: true, end: func() { set(sim.Faults{}) }})
 	set(faults)
 }
 

@@ -14,7 +14,7 @@ func TestMutants(t *testing.T) {
 	const test = "TestServiceKeepsTheRules"
 	mutant.Check(t, *plantBugs, []mutant.Bug{
 		{
-			Test: test, Name: "a wrong clock ends the other servers", Want: "exits without a fault of its own",
+			Test: test, Name: "a wrong clock ends the other servers", Seed: 16, Want: "exits without a fault of its own",
 			File: "../../raft/lease/serve_slots.go", Old: "m.clock.read(m.ctx, m.voters)", New: "groupTime{now: m.clock.local().wall}",
 			Also: []mutant.Edit{
 				{File: "../../raft/lease/every.go", Old: "groupNow, finished := time.Unix(0, a.now),", New: "groupNow, finished := answered.wall,"},
@@ -22,16 +22,16 @@ func TestMutants(t *testing.T) {
 			},
 		},
 		{
-			Test: test, Name: "Barrier vouches for the data of a backup", Want: "invariant 1",
+			Test: test, Name: "Barrier vouches for the data of a backup", Seed: 22, Want: "invariant 1",
 			File: "../../raft/replica_reads.go", Old: "applied && !n.published.founded", New: "false",
 			Also: []mutant.Edit{{File: "../../raft/core/core.go", Old: "case c.contradictsBackup(m):", New: "case false:"}},
 		},
 		{
-			Test: test, Name: "empty first voters start a second cluster", Want: "invariant 1",
+			Test: test, Name: "empty first voters start a second cluster", Seed: 19, Want: "invariant 1",
 			File: "../new_group.go", Old: "return l.guard.obstacle()", New: `return ""`,
 		},
 		{
-			Test: test, Name: "a new node misses the data from before the first start", Want: "their states differ",
+			Test: test, Name: "a new node misses the data from before the first start", Seed: 9, Want: "their states differ",
 			File: "../../raft/retention.go", Old: "r.target = max(1, ", New: "r.target = max(0, ",
 		},
 	})
