@@ -7,6 +7,7 @@
 //	handler, err := admin.New(admin.Config{Node: "a", Authorize: admin.Token(secret)},
 //		admin.Raft("orders", node),
 //		admin.Gossip("members", cluster),
+//		admin.Transport("network", transport),
 //		admin.Breaker("payments", b),
 //	)
 //	...
@@ -14,14 +15,15 @@
 //
 // # Routes
 //
-//	GET  /           a live page, with the problems first
+//	GET  /           a live page, with the problems first and their consequences folded under them
 //	GET  /healthz    503 if a part has stopped for good, so that only a restart helps
 //	GET  /readyz     503 if the node has not caught up, has no majority, or is draining
-//	GET  /can-stop   503 if stopping this node now would cost a majority
+//	GET  /can-stop   503 if stopping this node now would cost a majority, or if it might not return
 //	GET  /v1/status  all that the page shows, as JSON
 //	POST /v1/...     changes, backups, exports and the contents of dead letters
 //
-// docs/admin.md describes the JSON and the command. To serve the handler under a prefix, use
+// docs/admin.md describes the JSON and the command, and docs/problems.md each problem.
+// To serve the handler under a prefix, use
 // [http.StripPrefix] and a pattern that ends with a slash.
 //
 // # Who may do what

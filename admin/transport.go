@@ -19,7 +19,7 @@ func Transport(name string, t *tcp.Transport) Part {
 	describe := func(_ context.Context, r *report) {
 		stats, certificate := t.Stats(), t.Certificate()
 		r.add(diagnose.Certificate(certificate, clock())...)
-		r.add(diagnose.Connections(stats)...)
+		r.add(diagnose.Connections(t.Local(), stats)...)
 		peers := []adminapi.Connection{}
 		for _, p := range stats.Peers {
 			peers = append(peers, adminapi.Connection{Name: p.Name, Up: p.Up, RTTSeconds: p.RTT.Seconds(), Sent: p.BytesSent, Received: p.BytesReceived})

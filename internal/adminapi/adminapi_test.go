@@ -58,6 +58,13 @@ func TestOnePartDoesNotHideTheProblemsOfOthers(t *testing.T) {
 	require.Contains(t, view.Problems[7].Text, "4 more problems")
 }
 
+func TestReadinessRefersToTheProblemsThatExplainIt(t *testing.T) {
+	status := Status{Problems: []Problem{{Part: "state"}}, Ready: Answer{Reasons: []string{"state: no leader"}}}
+	require.Equal(t, "no. See the problems of state", status.View(10).Ready.Text)
+	status.Ready.Reasons = []string{"the server is stopping"}
+	require.Equal(t, "no. the server is stopping", status.View(10).Ready.Text)
+}
+
 // The view has only printable texts, whatever the names and errors are.
 func TestViewIsPrintable(t *testing.T) {
 	for _, s := range []string{"", "a\x1b]0;title\a\r\n\u202e\xff", strings.Repeat("é\x00", 300)} {

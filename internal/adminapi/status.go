@@ -91,6 +91,7 @@ type RaftMember struct {
 type Disk struct {
 	FreeBytes  uint64 `json:"freeBytes"`
 	TotalBytes uint64 `json:"totalBytes"`
+	Low        bool   `json:"low,omitempty"` // so little is free that it is a problem
 }
 
 // Quorum describes a quorum store.

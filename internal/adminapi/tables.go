@@ -75,6 +75,9 @@ func (r Raft) table() Table {
 		}
 		if m.Disk != nil {
 			free = text(Bytes(m.Disk.FreeBytes))
+			if m.Disk.Low {
+				free.Tone = Bad
+			}
 		}
 		summary, _, _ := strings.Cut(m.State, ": ") // the problems have the causes
 		row := t.Add(name(m.Name), text(role), state(Shorten(summary, 100), tone), lag, contact, free, text(Shorten(m.Version, 40)))
@@ -253,7 +256,7 @@ func (tr Transport) table(now time.Time) Table {
 	if end := tr.CertificateEnds; end.After(now) {
 		t.Summary += fmt.Sprintf(" The certificate ends in %s, on %s.", Age(end.Sub(now)), Date(end))
 	} else if !end.IsZero() {
-		t.Summary += fmt.Sprintf(" The certificate has ended on %s.", Date(end))
+		t.Summary += fmt.Sprintf(" The certificate ended on %s.", Date(end))
 	}
 	for _, p := range tr.Peers {
 		status, rtt := text("not connected"), Cell{}

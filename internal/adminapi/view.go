@@ -1,6 +1,9 @@
 package adminapi
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // A View is a Status for people. All its texts are printable.
 type View struct {
@@ -24,7 +27,7 @@ func (s *Status) View(maxRows int) View {
 		}
 	}
 	// The problems and the probes have the whole reasons.
-	v.Ready, v.CanStop = state(Shorten(s.Ready.String(), 150), Good), state(Shorten(s.CanStop.String(), 150), Good)
+	v.Ready, v.CanStop = state(Shorten(s.readiness(), 150), Good), state(Shorten(s.CanStop.String(), 150), Good)
 	if !s.Ready.OK {
 		v.Ready.Tone = Bad
 	}
@@ -35,6 +38,23 @@ func (s *Status) View(maxRows int) View {
 		v.Tables[i].Cut(maxRows)
 	}
 	return v
+}
+
+// readiness returns the answer of the probe. Its reasons are symptoms, so it refers to the problems if
+// each part that is not ready has one.
+func (s *Status) readiness() string {
+	var parts []string
+	for _, reason := range s.Ready.Reasons {
+		i := slices.IndexFunc(s.Problems, func(p Problem) bool { return strings.HasPrefix(reason, Name(p.Part)+": ") })
+		if i < 0 {
+			return s.Ready.String()
+		}
+		parts = append(parts, s.Problems[i].Part)
+	}
+	if len(parts) == 0 {
+		return s.Ready.String()
+	}
+	return "no. See the problems of " + Names(parts)
 }
 
 // String returns "yes", or "no" with the first reasons.

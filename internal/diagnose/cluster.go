@@ -25,7 +25,7 @@ func Gossip(s gossip.Status, hasQuorum bool) (problems []Problem) {
 		}
 		return []Problem{p}
 	}
-	problems = discoveryProblems(s.DiscoverErr, s.Joined)
+	problems = discoveryProblems(s)
 	silent := slices.Sorted(slices.Values(slices.Concat(s.Failed, s.Suspected)))
 	if len(silent) > 0 {
 		problems = append(problems, silentMembers(silent, "", ""))
@@ -44,13 +44,15 @@ func Gossip(s gossip.Status, hasQuorum bool) (problems []Problem) {
 	return append(problems, p)
 }
 
-// discoveryProblems returns the problem that the seeds are unknown. A node that has joined does not need them.
-func discoveryProblems(err error, joined bool) []Problem {
+// discoveryProblems returns the problem that the seeds are unknown. A node that has joined needs them
+// only for its next start.
+func discoveryProblems(s gossip.Status) []Problem {
+	err, joined := s.DiscoverErr, s.Joined
 	effect := "this node cannot find the others"
 	if joined {
-		effect = "a node that restarts cannot find the others"
+		effect = "a node that restarts may not find the others"
 	}
-	p := Problem{Kind: DiscoveryFailed, cutsOff: !joined}
+	p := Problem{Kind: DiscoveryFailed, cutsOff: !joined, MustStay: joined && s.Members > 1}
 	var dns *net.DNSError
 	switch {
 	case errors.As(err, &dns):

@@ -71,7 +71,7 @@ func TestAProblemIsNotFoldedUnderWhatDoesNotExplainIt(t *testing.T) {
 	dns := &net.DNSError{Name: "nodes", Err: "no such host"}
 	require.Equal(t, []string{
 		"error state: no leader: c has a new disk",
-		"warning members: DNS does not resolve nodes, so a node that restarts cannot find the others: repair DNS, or correct the seeds",
+		"warning members: DNS does not resolve nodes, so a node that restarts may not find the others: repair DNS, or correct the seeds",
 		"warning state, members: b does not answer: start it, or repair the network",
 	}, shown(in("state", leaderless("c has a new disk", "b")),
 		in("members", Gossip(gossip.Status{Joined: true, DiscoverErr: dns, Failed: []string{"b"}}, true))))

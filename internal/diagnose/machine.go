@@ -70,6 +70,11 @@ const (
 	maxLowSpace = 5 << 30
 )
 
+// IsSpaceLow reports whether so little of a disk is free that it is a problem.
+func IsSpaceLow(free, total uint64) bool {
+	return free < min(max(total/20, minLowSpace), maxLowSpace, total/2)
+}
+
 // diskProblems returns the problem of a disk, if it has one. node is empty for a part that has no members.
 // total is 0 if the space is unknown, and err is the last error of a write.
 func diskProblems(node string, free, total uint64, err error) []Problem {
@@ -82,7 +87,7 @@ func diskProblems(node string, free, total uint64, err error) []Problem {
 	switch {
 	case total > 0 && free < fullSpace, errors.Is(err, syscall.ENOSPC):
 		p.Kind, p.Text = DiskFull, disk+" has no space left"
-	case free < min(max(total/20, minLowSpace), maxLowSpace, total/2):
+	case IsSpaceLow(free, total):
 		p.Kind, p.Text = DiskLow, fmt.Sprintf("%s has only %s of free space", disk, adminapi.Bytes(free))
 	default:
 		return nil

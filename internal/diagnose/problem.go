@@ -7,6 +7,7 @@ package diagnose
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/parley-go/parley/internal/adminapi"
@@ -24,7 +25,7 @@ type Problem struct {
 	// What the problem means for the probes.
 	NeedsRestart bool // the part has stopped for good
 	NotReady     bool // the node must get no requests
-	MustStay     bool // the node could not return if it stopped now
+	MustStay     bool // the node might not return if it stopped now
 
 	// What the problem means for Fold.
 	cutsOff     bool     // this node cannot connect to any other
@@ -84,6 +85,15 @@ func originalText(err error) string {
 		}
 	}
 	return adminapi.Shorten(err.Error(), maxQuoted)
+}
+
+// remoteError returns an error for the text of one from another node, with its last clause as the original error.
+func remoteError(text string) error {
+	i := strings.LastIndex(text, ": ")
+	if i < 0 {
+		return errors.New(text)
+	}
+	return fmt.Errorf("%s: %w", text[:i], errors.New(text[i+2:]))
 }
 
 // maxQuoted is the number of characters of an error that a sentence has at most.

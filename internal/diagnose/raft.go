@@ -131,7 +131,7 @@ func machineProblems(self string, members []raft.MemberHealth) (problems []Probl
 		}
 		problems = append(problems, diskProblems(m.Node, m.FreeSpace, m.TotalSpace, nil)...)
 		if m.SnapshotFailure != "" {
-			problems = append(problems, failedSnapshot(m.Node, errors.New(m.SnapshotFailure)))
+			problems = append(problems, failedSnapshot(m.Node, remoteError(m.SnapshotFailure)))
 		}
 	}
 	return append(problems, clockProblems(clocks)...)

@@ -60,10 +60,12 @@ func expiringCertificate(whose string, end, now time.Time, advice string) Proble
 
 // Connections returns the problems of the handshakes with peers. A peer that is only down is no problem
 // here, because the transport does not know which peers are needed.
-func Connections(s tcp.Stats) (problems []Problem) {
+func Connections(self string, s tcp.Stats) (problems []Problem) {
 	for _, peer := range s.Peers {
 		p, name := Problem{Kind: HandshakeRefused, Nodes: []string{peer.Name}, Details: peer.DialError}, adminapi.Name(peer.Name)
 		switch {
+		case peer.Name == self: // Certificate reports that
+			continue
 		case peer.Untrusted:
 			p.Text, p.Advice = "this node refuses the certificate of "+name, "see the status of "+name+", and compare the clocks"
 		case peer.RefusedByPeer:

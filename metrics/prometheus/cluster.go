@@ -15,9 +15,14 @@ import (
 const clockOffsetHelp = "How far the clock of the peer is ahead of that of this node, without what the round trip leaves uncertain."
 
 func writeTransport(m sink, t tcpTransport) {
-	s := t.Stats()
-	m.problems(diagnose.Connections(s))
-	writeCertificate(m, t)
+	s, self, now := t.Stats(), "", time.Now
+	if t, ok := t.(transport.Transport); ok {
+		self, now = t.Local(), machine.Clock(t)
+	}
+	m.problems(diagnose.Connections(self, s))
+	if t, ok := t.(interface{ Certificate() tcp.CertificateStatus }); ok {
+		writeCertificate(m, t.Certificate(), now())
+	}
 	m.counter("transport_accepted_connections_total", "TCP connections that were accepted.", s.Accepted)
 	m.counter("transport_refused_connections_total", "TCP connections that were closed during the handshake, for example because of a wrong certificate.", s.Refused)
 	for _, p := range s.Peers {
@@ -25,16 +30,8 @@ func writeTransport(m sink, t tcpTransport) {
 	}
 }
 
-func writeCertificate(m sink, t tcpTransport) {
-	withTLS, ok := t.(interface{ Certificate() tcp.CertificateStatus })
-	if !ok {
-		return
-	}
-	c, now := withTLS.Certificate(), time.Now
-	if t, ok := t.(transport.Transport); ok {
-		now = machine.Clock(t)
-	}
-	m.problems(diagnose.Certificate(c, now()))
+func writeCertificate(m sink, c tcp.CertificateStatus, now time.Time) {
+	m.problems(diagnose.Certificate(c, now))
 	if !c.NotAfter.IsZero() {
 		m.gauge("transport_certificate_end_timestamp_seconds", "When the certificate that the node uses ends.", float64(c.NotAfter.Unix()))
 	}

@@ -110,6 +110,11 @@ func TestPage(t *testing.T) {
 	b.checkWidth(400, "problems")
 	b.checkWidth(1400, "problems")
 
+	t.Log("Details stay open while the page refreshes.")
+	b.click("#problems summary")
+	evaluate[bool](b, `refresh().then(() => true)`)
+	b.waitFor("#problems details", "shop-2: the node does not answer")
+
 	t.Log("A change asks first, and then for the token.")
 	s.fixed.Store(true)
 	b.click("[data-title=jobs] button")
