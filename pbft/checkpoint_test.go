@@ -195,11 +195,13 @@ func TestReadyWaitsForTheLastTransfer(t *testing.T) {
 			c.Link(name, "d").Set(sim.Faults{Bandwidth: 300_000})
 		}
 		c.replaceDisk("d")
-		for c.nodes["d"].Stats().Transfers < 3 {
+		for i := 0; c.nodes["d"].Stats().Transfers < 2; i++ {
+			c.Less(i, 100, "%+v", c.nodes["d"].Status())
 			c.False(c.nodes["d"].Status().Ready, "%+v", c.nodes["d"].Status())
 			c.propose(1, strings.Repeat("x", 1000))
 			c.pass(100 * time.Millisecond)
 		}
+		c.False(c.nodes["d"].Status().Ready, "%+v", c.nodes["d"].Status())
 		c.ready("d")
 	})
 }

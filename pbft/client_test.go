@@ -95,6 +95,21 @@ func TestErrorsOfAClient(t *testing.T) {
 	})
 }
 
+func TestQueryThatPanicsIsAnError(t *testing.T) {
+	s := setup{configure: func(_ string, config *Config) { config.StateMachine = newCounter() }}
+	simulate(t, s, func(c *cluster) {
+		_, err := c.ann.Query(c.within(time.Minute), nil)
+		c.EqualError(err, "pbft: query: the StateMachine has panicked")
+		c.pass(time.Second)
+		c.crash(c.names...)
+		c.start(c.names...) // the query is in their logs
+		c.propose(1, "x")
+		c.Contains(c.nodes["a"].Status().Warning, "index out of range")
+		c.pass(35 * time.Second)
+		c.Empty(c.nodes["a"].Status().Warning)
+	})
+}
+
 func TestOldRequestAfterAllHaveRestarted(t *testing.T) {
 	for _, checkpoints := range []int{2, 1000} {
 		simulate(t, setup{checkpoints: checkpoints}, func(c *cluster) {

@@ -13,7 +13,7 @@ import (
 func TestMoveToNewMembers(t *testing.T) {
 	for _, disksAreLost := range []bool{false, true} {
 		var exported string
-		s := setup{checkpoints: 16, configure: func(_ string, config *Config) { config.StateMachine = &text{data: []byte(exported)} }}
+		s := setup{checkpoints: 12, configure: func(_ string, config *Config) { config.StateMachine = &text{data: []byte(exported)} }}
 		simulate(t, s, func(c *cluster) {
 			oldGroup, oldReceipt := c.group, c.propose(3, "x")
 			if disksAreLost {
@@ -44,10 +44,12 @@ func TestMoveToNewMembers(t *testing.T) {
 			for range 2 { // from the log alone, and from a snapshot
 				c.crash(c.names...)
 				c.start(c.names...)
-				c.propose(16, "y")
+				c.propose(6, "y")
 			}
+			c.pass(time.Second)
+			c.NotZero(c.nodes["a"].Status().Checkpoint)
 			c.replaceDisk("f")
-			c.expect("xxxy" + strings.Repeat("y", 32))
+			c.expect("xxxy" + strings.Repeat("y", 12))
 			c.NoError(oldGroup.Verify([]byte("x"), oldReceipt))
 			c.ErrorIs(c.group.Verify([]byte("x"), oldReceipt), ErrBadReceipt)
 		})

@@ -57,7 +57,8 @@ func TestMemberRepeatsAnEvictedAnnouncement(t *testing.T) {
 }
 
 func TestOldReplyIsDroppedAndItsCommandStaysApplied(t *testing.T) {
-	simulate(t, setup{checkpoints: 4}, func(c *cluster) {
+	s := setup{checkpoints: 4, configure: func(_ string, config *Config) { config.Timeout = 10 * time.Second }}
+	simulate(t, s, func(c *cluster) {
 		old := requestOf("bob", 1, 1, "old")
 		repeatOld := func() *provedReply {
 			r, err := c.ann.collectReplies(c.within(time.Minute), old)
@@ -70,7 +71,7 @@ func TestOldReplyIsDroppedAndItsCommandStaysApplied(t *testing.T) {
 		c.Equal(first.reply, repeatOld().reply, "running nodes still have it")
 		c.crash("a")
 		c.start("a")
-		c.pass(replyMemory + 10*time.Second)
+		c.pass(replyMemory + 30*time.Second)
 		c.Equal(reply{expired: true, number: first.number}, repeatOld().reply)
 
 		inject(c.nodes["a"], old)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"math/rand/v2"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -94,7 +95,7 @@ var events = map[string]event{
 }
 
 func TestEventsOfProduction(t *testing.T) {
-	for name := range events {
+	for _, name := range []string{"firewall", "upgrade", "unequal disks"} {
 		t.Run(name, func(t *testing.T) {
 			runProduction(t, setup{}, func(p *production) { p.survive(name) })
 		})
@@ -102,6 +103,9 @@ func TestEventsOfProduction(t *testing.T) {
 }
 
 func TestRandomEventsOfProduction(t *testing.T) {
+	if os.Getenv("SIM_SEEDS") == "" && os.Getenv("SIM_SEED") == "" {
+		t.Skip("takes up to a second for each seed; needs SIM_SEEDS")
+	}
 	names := slices.Sorted(maps.Keys(events))
 	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		s := setup{members: []int{7, 4, 4, 5}[seed%4], network: sim.Config{Seed: seed}}

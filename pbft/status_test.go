@@ -153,7 +153,7 @@ func TestIdleGroupNamesSilentMembers(t *testing.T) {
 		c.GreaterOrEqual(time.Since(peers[2].LastContact), 12*time.Second)
 
 		c.Partition([]string{"a", "b"}, []string{"c"})
-		c.pass(5 * time.Minute)
+		c.pass(time.Minute)
 		c.Contains(c.nodes["a"].Status().Problem, `["c" "d"] do not answer, so the node reaches no quorum of 3`)
 		c.Contains(c.nodes["c"].Status().Problem, `["a" "b" "d"] do not answer`)
 

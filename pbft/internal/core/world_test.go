@@ -58,7 +58,7 @@ func signature(from int, s Statement) (sig Signature) {
 
 func (n *node) Sign(s Statement) Signature      { return signature(n.id, s) }
 func (n *node) Verify(s Statement, v Vote) bool { return v.Signature == signature(v.From, s) }
-func (n *node) Valid(data []byte) bool { return len(data) <= 1 && !slices.Contains(data, n.refuses) }
+func (n *node) Valid(data []byte) bool          { return len(data) <= 1 && !slices.Contains(data, n.refuses) }
 
 func (n *node) NextBatch() []byte { return slices.Clone(n.waiting[:min(1, len(n.waiting))]) }
 
