@@ -2,6 +2,7 @@ package pbft
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"math"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/parley-go/parley/pbft/internal/core"
+	"github.com/parley-go/parley/transport"
 )
 
 func TestWaitingCommandsShareABatch(t *testing.T) {
@@ -92,6 +94,32 @@ func TestErrorsOfAClient(t *testing.T) {
 		c.NoError(c.ann.Close())
 		_, err = c.ann.Propose(ctx, nil)
 		c.ErrorIs(err, ErrClosed)
+	})
+}
+
+// A deniedTransport fails the calls to some members, as tcp.Config.Allow does.
+type deniedTransport struct {
+	transport.Transport
+	members string
+}
+
+func (t deniedTransport) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
+	if strings.Contains(t.members, to) {
+		return nil, transport.ErrDenied
+	}
+	return t.Transport.Call(ctx, to, service, request)
+}
+
+func TestClientGivesUpWhenAnHonestMemberDeniesIt(t *testing.T) {
+	simulate(t, setup{}, func(c *cluster) {
+		for members, want := range map[string]error{"b": nil, "bc": transport.ErrDenied} {
+			client, err := Connect(deniedTransport{c.ann.transport, members}, c.group, keyOf("ann"))
+			c.NoError(err)
+			defer client.Close()
+			_, err = client.Propose(c.within(time.Minute), nil)
+			c.ErrorIs(err, want)
+			c.NotErrorIs(err, ErrUncertain)
+		}
 	})
 }
 

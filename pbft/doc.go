@@ -61,10 +61,6 @@
 // the owner of a certificate authority that the members trust, but it cannot forge a vote or a
 // receipt. The transport must carry messages of transport.DefaultMaxMessage bytes.
 //
-// Set tcp.Config.MaxCalls to 16, or to the number of Clients on one transport if that is more. The
-// transport keeps twice as many responses, of up to 3 MiB each, for a peer that does not read
-// them. With the default of 4096, one liar can exhaust the memory of a node.
-//
 // # Sources
 //
 // Castro and Liskov, "Practical Byzantine Fault Tolerance", 1999.

@@ -36,7 +36,6 @@ func join(dir, name string) (id identity, t *tcp.Transport, err error) {
 		return id, nil, err
 	}
 	config := tcp.Config{
-		MaxCalls: 16, // limits the responses that a liar can leave unread
 		Resolve: func(name string) (addr string, err error) {
 			err = readJSON(filepath.Join(dir, name+".addr"), &addr)
 			return addr, err

@@ -82,7 +82,7 @@ func group() pbft.Group {
 // listen takes a free port, which the others find in a file.
 func listen(dir, name string) (*tcp.Transport, error) {
 	t, err := tcp.Listen(name, "127.0.0.1:0", tcp.Config{
-		Plaintext: true, MaxCalls: 16, MaxBackoff: 100 * time.Millisecond,
+		Plaintext: true, MaxBackoff: 100 * time.Millisecond,
 		Resolve: func(name string) (string, error) {
 			addr, err := os.ReadFile(filepath.Join(dir, name+".addr"))
 			return string(addr), err
