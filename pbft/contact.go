@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"sync"
@@ -10,7 +11,7 @@ import (
 )
 
 const (
-	// silentTimeouts is how long all calls to a peer must fail before Status names the peer.
+	// silentTimeouts is how long a peer may answer no call before Status names the peer.
 	silentTimeouts = 5
 	// noticeTimeouts is how long Status reports an event, such as a rejected message.
 	noticeTimeouts = 30
@@ -19,38 +20,50 @@ const (
 // A contact records whether a peer answers the node's calls for decisions. It is safe for
 // concurrent use.
 type contact struct {
-	mu          sync.Mutex
-	err         error     // of the last call
-	first, last time.Time // when the calls that have failed in a row began and ended
-	answered    time.Time
+	mu       sync.Mutex
+	calling  bool
+	err      error     // of the last call that has ended
+	since    time.Time // when the first call after the last answer began
+	ended    time.Time // of the last call
+	answered time.Time
 }
 
-func (c *contact) record(start time.Time, err error) {
+func (c *contact) beginCall() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.calling = true
 	if c.err == nil {
-		c.first = start
+		c.since = time.Now()
 	}
-	c.err, c.last = err, time.Now()
+}
+
+func (c *contact) endCall(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.calling, c.err, c.ended = false, err, time.Now()
 	if err == nil {
-		c.answered = c.last
+		c.answered = c.ended
 	}
 }
 
-func (c *contact) lastAnswer() time.Time {
+func (c *contact) lastCall() (answered time.Time, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.answered
+	return c.answered, c.err
 }
 
-// failure returns the last error, if all calls have failed for at least this long.
-func (c *contact) failure(period time.Duration) error {
+// silence returns an error if the peer has answered no call for this long. A running call counts,
+// because its time-out can be much longer.
+func (c *contact) silence(period time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.last.Sub(c.first) < period {
-		return nil
+	switch {
+	case c.calling && time.Since(c.since) >= period:
+		return cmp.Or(c.err, errNoAnswer)
+	case c.ended.Sub(c.since) >= period:
+		return c.err
 	}
-	return c.err
+	return nil
 }
 
 // A notice is the last error of some kind. It is safe for concurrent use.
@@ -88,7 +101,7 @@ type PeerStatus struct {
 	// LastContact is when the member last answered, or zero if it has not since Start. A node
 	// asks one member in each Config.Timeout.
 	LastContact time.Time
-	// Silent is the last error, if all calls to the member have failed for 5 time-outs.
+	// Silent is the last error, if the member has answered no call for 5 time-outs.
 	Silent string
 	// Rejected is the reason, if the node has rejected a message of the member in the last 30 time-outs.
 	Rejected string
@@ -98,10 +111,11 @@ type PeerStatus struct {
 func (n *Node) Peers() []PeerStatus {
 	peers := make([]PeerStatus, len(n.peers))
 	for i, p := range n.peers {
+		answered, _ := p.contact.lastCall()
 		peers[i] = PeerStatus{
 			Name:        p.name,
-			LastContact: p.contact.lastAnswer(),
-			Silent:      textOf(p.contact.failure(silentTimeouts * n.config.Timeout)),
+			LastContact: answered,
+			Silent:      textOf(p.contact.silence(silentTimeouts * n.config.Timeout)),
 			Rejected:    textOf(p.rejection.within(noticeTimeouts * n.config.Timeout)),
 		}
 	}

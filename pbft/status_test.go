@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -164,6 +165,19 @@ func TestIdleGroupNamesSilentMembers(t *testing.T) {
 			c.Empty(n.Status().Problem, name)
 			c.Empty(n.Status().Warning, name)
 		}
+	})
+}
+
+func TestSilenceIsReportedBeforeALongCallEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var c contact
+		c.beginCall()
+		time.Sleep(4 * time.Second)
+		require.NoError(t, c.silence(5*time.Second))
+		time.Sleep(time.Second)
+		require.ErrorIs(t, c.silence(5*time.Second), errNoAnswer)
+		c.endCall(nil)
+		require.NoError(t, c.silence(5*time.Second))
 	})
 }
 
