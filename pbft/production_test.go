@@ -172,10 +172,20 @@ func (p *production) survive(name string) {
 			time.Sleep(productionPause)
 		}
 	}
+	for done := p.commands(); p.commands() == done; { // the running command belongs to this event
+		p.True(time.Now().Before(deadline), "no command ends after %q", name)
+		time.Sleep(productionPause)
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.LessOrEqual(p.longest, events[name].limit, "the slowest command during %q", name)
 	p.longest = 0
+}
+
+func (p *production) commands() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.results)
 }
 
 func (p *production) decided() (number uint64) {
