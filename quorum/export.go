@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/codec"
-	"github.com/parley-go/parley/quorum/internal/parallel"
 )
 
 // An export is exportMagic, a byte with its format, and frames. A frame has the length of its
@@ -42,20 +41,18 @@ func (e *exportedValue) code(c *codec.Codec) {
 // Export leaves out an expired value only if it has expired by the clocks of all members that answer,
 // and if these are a majority. So a wrong clock loses no key. Otherwise the value is written with its deadline.
 //
+// Export and Import adapt their speed to the links. If a key finds no quorum, they try it again, until
+// ctx ends or no key has worked for a minute.
+//
 // Errors: those of [Store.Get] and of w. Import refuses the end of what was written until then.
 func (s *Store) Export(ctx context.Context, w io.Writer) (keys int, err error) {
 	frames := frameWriter{Writer: bufio.NewWriter(w)}
 	_, _ = frames.Write(append([]byte(exportMagic), exportFormat)) // later writes return the error
-	for r := (Range{Limit: maxBatch}); ; {
-		var page []string
-		if page, r.After, err = s.list(ctx, r, s.clocks.earliest); err != nil {
-			return keys, err
-		}
-		bodies, now := make([][]byte, len(page)), s.clocks.earliest()
-		if err := parallel.EachInOrder(s.order, page, func(i int, key string) (err error) {
-			bodies[i], err = s.exportKey(ctx, key, now)
-			return err
-		}); err != nil {
+	job := s.newBulkJob()
+	for after := ""; ; {
+		var bodies [][]byte
+		bodies, after, err = s.exportPage(ctx, job, after)
+		if err != nil {
 			return keys, err
 		}
 		for _, body := range bodies {
@@ -67,11 +64,30 @@ func (s *Store) Export(ctx context.Context, w io.Writer) (keys int, err error) {
 			}
 			keys++
 		}
-		if r.After == "" {
+		if after == "" {
 			_ = frames.writeFrame(nil) // Flush returns the error
 			return keys, frames.Flush()
 		}
 	}
+}
+
+// exportPage returns the bodies for the next keys, and the key after which the following page begins.
+func (s *Store) exportPage(ctx context.Context, job *bulkJob, after string) (bodies [][]byte, next string, err error) {
+	var page []string
+	err = job.run(ctx, 1, func(int) (err error) {
+		page, next, err = s.list(ctx, Range{After: after, Limit: maxBatch}, s.clocks.earliest)
+		return err
+	})
+	if err != nil {
+		return nil, "", err
+	}
+	bodies = make([][]byte, len(page))
+	now := s.clocks.earliest()
+	err = job.run(ctx, len(page), func(i int) (err error) {
+		bodies[i], err = s.exportKey(ctx, page[i], now)
+		return err
+	})
+	return bodies, next, err
 }
 
 // exportKey returns the body for a key, or nil if it has no value at the Time now.
@@ -102,12 +118,14 @@ func (s *Store) Import(ctx context.Context, r io.Reader) (keys int, err error) {
 	if err := frames.readHeader(); err != nil {
 		return 0, err
 	}
+	job := s.newBulkJob()
 	for done := false; !done; {
 		var page []exportedValue
 		if page, done, err = frames.readPage(); err != nil {
 			return keys, err
 		}
-		if err := parallel.EachInOrder(s.order, page, func(_ int, e exportedValue) error { return s.importValue(ctx, e) }); err != nil {
+		err = job.run(ctx, len(page), func(i int) error { return s.importValue(ctx, page[i]) })
+		if err != nil {
 			return keys, err
 		}
 		keys += len(page)

@@ -1,0 +1,139 @@
+package quorum_test
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"io"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+	"unsafe"
+	"weak"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/quorum"
+	"github.com/parley-go/parley/ring"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// onSimulatedCluster calls f with the store of node a, when a, b and c are ready.
+func onSimulatedCluster(t *testing.T, f func(w *sim.World, a *quorum.Store)) {
+	sim.Run(t, sim.Config{Seed: 1}, func(w *sim.World) {
+		t := w.T()
+		r, err := ring.New(ring.Config{}, ring.Node{Name: "a"}, ring.Node{Name: "b"}, ring.Node{Name: "c"})
+		require.NoError(t, err)
+		var stores []*quorum.Store
+		for node := range r.Nodes() {
+			store, err := quorum.Start(quorum.Config{Transport: w.Join(node.Name), Ring: r, Storage: quorum.NewMemory()})
+			require.NoError(t, err)
+			defer store.Close()
+			stores = append(stores, store)
+		}
+		for _, store := range stores {
+			require.NoError(t, store.Ready(t.Context()))
+		}
+		f(w, stores[0])
+	})
+}
+
+func putValues(t *testing.T, s *quorum.Store, n, size int) {
+	for i := range n {
+		_, err := s.Put(t.Context(), fmt.Sprint("key-", i), make([]byte, size), quorum.Version{})
+		require.NoError(t, err)
+	}
+}
+
+func setLinksOfA(w *sim.World, faults sim.Faults) {
+	for _, peer := range []string{"b", "c"} {
+		w.Link("a", peer).Set(faults)
+		w.Link(peer, "a").Set(faults)
+	}
+}
+
+func TestExportAndImportWorkOnLinksThatCarryASingleWrite(t *testing.T) {
+	for _, bytesPerSecond := range []int64{200_000, 2_000_000} {
+		onSimulatedCluster(t, func(w *sim.World, a *quorum.Store) {
+			t := w.T()
+			const keys = 100
+			putValues(t, a, keys, 50<<10)
+			setLinksOfA(w, sim.Faults{Bandwidth: bytesPerSecond})
+			var export bytes.Buffer
+			n, err := a.Export(t.Context(), &export)
+			require.NoError(t, err)
+			require.Equal(t, keys, n)
+			n, err = a.Import(t.Context(), &export)
+			require.NoError(t, err)
+			require.Equal(t, keys, n)
+		})
+	}
+}
+
+func TestExportAndImportOutlastAShortOutageOnly(t *testing.T) {
+	onSimulatedCluster(t, func(w *sim.World, a *quorum.Store) {
+		t := w.T()
+		const keys = 300
+		putValues(t, a, keys, 10)
+		setLinksOfA(w, sim.Faults{Delay: sim.Constant(10 * time.Millisecond)})
+		cutOff := func() { w.Partition([]string{"a"}, []string{"b", "c"}) }
+		var export bytes.Buffer
+		for _, job := range []func() (int, error){
+			func() (int, error) { return a.Export(t.Context(), &export) },
+			func() (int, error) { return a.Import(t.Context(), &export) },
+		} {
+			began := time.Now()
+			time.AfterFunc(70*time.Millisecond, cutOff)
+			time.AfterFunc(20*time.Second, w.Heal)
+			n, err := job()
+			require.NoError(t, err)
+			require.Equal(t, keys, n)
+			require.Greater(t, time.Since(began), 20*time.Second, "the job has not met the outage")
+		}
+
+		cutOff()
+		began := time.Now()
+		_, err := a.Export(t.Context(), io.Discard)
+		require.ErrorIs(t, err, quorum.ErrQuorum)
+		require.InDelta(t, 60, time.Since(began).Seconds(), 10)
+
+		ctx, cancel := context.WithTimeout(t.Context(), 7*time.Second)
+		defer cancel()
+		began = time.Now()
+		_, err = a.Export(ctx, io.Discard)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.Equal(t, 7*time.Second, time.Since(began))
+	})
+}
+
+func TestAKeyDoesNotKeepTheStringThatItIsAPartOf(t *testing.T) {
+	onSimulatedCluster(t, func(w *sim.World, a *quorum.Store) {
+		t, ctx := w.T(), w.T().Context()
+		session := &quorum.Session{}
+		for name, use := range map[string]func(key string) error{
+			"Put": func(key string) error {
+				_, err := a.Put(ctx, key, nil, quorum.Version{}, quorum.Write{Session: session})
+				return err
+			},
+			"Delete": func(key string) error {
+				_, err := a.Delete(ctx, key, quorum.Version{}, quorum.Write{Session: session})
+				return err
+			},
+			"Get": func(key string) error {
+				_, err := a.Get(ctx, key, quorum.Read{Session: session})
+				return err
+			},
+		} {
+			for _, turn := range []string{"first", "second"} {
+				request := strings.Repeat(name, 100_000)
+				kept := weak.Make(unsafe.StringData(request))
+				require.NoError(t, use(request[:10]))
+				time.Sleep(time.Second) // until the last owner has answered
+				runtime.GC()
+				require.Nil(t, kept.Value(), "%s, the %s time", name, turn)
+			}
+		}
+		runtime.KeepAlive(session)
+	})
+}
