@@ -96,7 +96,8 @@ func verifyOwnChain(chain []*x509.Certificate, config *tls.Config) CertificateSt
 	case err == nil:
 		return status
 	case now.After(leaf.NotAfter):
-		status.Problem = fmt.Errorf("the certificate of this node expired at %s", formatDate(leaf.NotAfter))
+		status.Problem = fmt.Errorf("the certificate of this node expired at %s, and the clock says %s",
+			formatDate(leaf.NotAfter), formatDate(now))
 		return status
 	case now.Before(leaf.NotBefore):
 		status.Problem = fmt.Errorf("the certificate of this node is not valid before %s, and the clock says %s",

@@ -224,6 +224,7 @@ func TestCertificateSaysWhatAPeerWould(t *testing.T) {
 
 		time.Sleep(3600 * day)
 		check("the certificate of this node expired at 2000-12-31T")
+		check(", and the clock says 2009-") // a wrong clock looks the same
 		writeCredentials(t, dir, c.authority, "a")
 		require.NoError(t, check("").ReloadError)
 		time.Sleep(51 * day)
