@@ -35,6 +35,9 @@
 // off, removed, or not added yet leaves the jobs to others. If that group has no leader for about the
 // TTL, all leases end.
 //
+// A node whose certificate has ended keeps its open connections, but gets no new ones. So it hands
+// the leadership of its groups to a voter with a valid certificate.
+//
 // /readyz fails while the node has not caught up, has no majority, or is stopping, and says why. It shows
 // that reads are fresh. Whether a majority can also save is in the status of package admin.
 // /healthz succeeds as long as the server runs. If the disk or the state machine fails, Run returns

@@ -24,13 +24,15 @@ type site struct {
 	voters   []string
 	machines map[string]*sim.Transport
 	servers  map[string]*server.Server
+
+	certificates string // for later starts; empty for plain text
 }
 
 // simulate calls f when the first voters are ready and have applied one command, and when more
 // voters have been added.
 func simulate(t *testing.T, seed uint64, voters, more []string, f func(t *testing.T, s *site)) {
 	sim.Run(t, sim.Config{Seed: seed}, func(w *sim.World) {
-		t, s := w.T(), &site{w, voters, map[string]*sim.Transport{}, map[string]*server.Server{}}
+		t, s := w.T(), &site{World: w, voters: voters, machines: map[string]*sim.Transport{}, servers: map[string]*server.Server{}}
 		all := slices.Concat(voters, more)
 		for _, name := range all {
 			s.machines[name] = w.Join(name)
@@ -64,7 +66,8 @@ func (s *site) start(name string) {
 		s.machines[name] = s.Restart(name, nil)
 	}
 	started, err := server.Start(server.Config{
-		Cluster: "test", Name: name, Voters: s.voters, Seeds: []string{"nodes:7946"}, Dir: "/data", Plaintext: true,
+		Cluster: "test", Name: name, Voters: s.voters, Seeds: []string{"nodes:7946"}, Dir: "/data",
+		Certificates: s.certificates, Plaintext: s.certificates == "",
 		Raft: raft.Config{StateMachine: &counter{}}, Logger: slog.New(slog.DiscardHandler), Machine: s.machines[name],
 	})
 	require.NoError(s.T(), err)
@@ -154,7 +157,7 @@ func TestEmptyFirstVoterRejoinsItsCluster(t *testing.T) {
 
 func TestSingleVoterStartsAlthoughItsSeedsAreDown(t *testing.T) {
 	sim.Run(t, sim.Config{}, func(w *sim.World) {
-		s := &site{w, []string{"a"}, map[string]*sim.Transport{"a": w.Join("a"), "b": w.Join("b")}, map[string]*server.Server{}}
+		s := &site{World: w, voters: []string{"a"}, machines: map[string]*sim.Transport{"a": w.Join("a"), "b": w.Join("b")}, servers: map[string]*server.Server{}}
 		w.SetDNS("nodes", "a", "b")
 		defer s.stopAll()
 		s.start("a")
