@@ -9,17 +9,20 @@ import (
 
 // A fault is in force from its action until endFaults.
 type fault struct {
-	what         string  // in words
+	what string // in words
+	end  func()
+
 	touches      []*host // these hosts are not sound
-	mayExit      bool    // the nodes of these hosts may exit
-	onLinks      bool    // other nodes may be unable to reach these hosts
-	stillAnswers bool    // these hosts are slow, but other nodes reach them
+	mayExit      bool    // their nodes may exit
+	stillAnswers bool    // they are slow, but other nodes reach them
+
+	links []link // that are cut or degraded; each has an end in touches
+	lossy bool   // these links can be silent for seconds at any time
+
 	// word is a regular expression that some status or exit must match. It is empty if the service
 	// need not notice the fault.
-	word string
-	// onlyIfUnready limits word to the case that a member is not ready.
-	onlyIfUnready bool
-	end           func()
+	word          string
+	onlyIfUnready bool // word applies only if a member is not ready
 }
 
 // begin records a fault. Call it before the fault can have an effect.
@@ -58,8 +61,25 @@ func (c *cluster) answers(h *host) bool {
 	return !slices.ContainsFunc(c.faults, func(f *fault) bool { return !f.stillAnswers && slices.Contains(f.touches, h) })
 }
 
+// waitLimit returns how long a check waits that may depend on any link. On a lossy link, TCP doubles
+// its pause after each loss in a row, so no status can promise the usual limit.
+func (c *cluster) waitLimit(limit time.Duration) time.Duration {
+	if slices.ContainsFunc(c.faults, func(f *fault) bool { return f.lossy }) {
+		return limit + time.Minute
+	}
+	return limit
+}
+
 func (c *cluster) linksWork() bool {
-	return !slices.ContainsFunc(c.faults, func(f *fault) bool { return f.onLinks })
+	return !slices.ContainsFunc(c.faults, func(f *fault) bool { return len(f.links) > 0 })
+}
+
+// hasBadLink reports whether a fault is on a link between h and another member.
+func (c *cluster) hasBadLink(h *host) bool {
+	links := linksBetween([]*host{h}, c.members())
+	return slices.ContainsFunc(c.faults, func(f *fault) bool {
+		return slices.ContainsFunc(f.links, func(l link) bool { return slices.Contains(links, l) })
+	})
 }
 
 func (c *cluster) crashNode(h *host) {

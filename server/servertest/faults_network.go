@@ -57,7 +57,7 @@ func (c *cluster) partition(*host) {
 
 // cut cuts links. Each of them has an end in touches, so the other hosts still reach each other.
 func (c *cluster) cut(what string, touches []*host, links []link) {
-	c.begin(&fault{what: what, touches: touches, onLinks: true, word: unreachable, end: c.world.Heal})
+	c.begin(&fault{what: what, touches: touches, links: links, word: unreachable, end: c.world.Heal})
 	for _, l := range links {
 		c.world.Cut(l.from, l.to)
 	}
@@ -74,13 +74,14 @@ func (c *cluster) delayPackets(h *host) {
 // degradeLinks makes links worse. They still work, so no status has to name them.
 func (c *cluster) degradeLinks(h *host, how string, faults sim.Faults) {
 	victim, peers := []*host{h}, c.peersOf(h)
+	links := linksBetween(victim, peers)
 	set := func(faults sim.Faults) {
-		for _, l := range linksBetween(victim, peers) {
+		for _, l := range links {
 			c.world.Link(l.from, l.to).Set(faults)
 		}
 	}
 	what := fmt.Sprintf("the links between %s and %v %s", withRole(h), peers, how)
-	c.begin(&fault{what: what, touches: victim, onLinks: true, stillAnswers: true, end: func() { set(sim.Faults{}) }})
+	c.begin(&fault{what: what, touches: victim, links: links, stillAnswers: true, lossy: faults.Drop > 0, end: func() { set(sim.Faults{}) }})
 	set(faults)
 }
 

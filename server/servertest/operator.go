@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"path/filepath"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/raft"
@@ -63,10 +64,12 @@ func (c *cluster) add(h *host) {
 	h.member = c.change("adding", h, (*raft.Node).AddVoter)
 }
 
-// remove removes a member, if a sound majority remains.
+// remove removes a member, if a sound majority with working links remains. Otherwise the leader
+// may be right to refuse.
 func (c *cluster) remove(h *host) (removed bool) {
 	remaining := without(c.members(), h)
-	if 2*len(without(c.soundMajority(), h)) <= len(remaining) {
+	reliable := slices.DeleteFunc(without(c.soundMajority(), h), c.hasBadLink)
+	if 2*len(reliable) <= len(remaining) {
 		return false
 	}
 	c.log.notef("remove %s", withRole(h))
@@ -146,10 +149,11 @@ func (c *cluster) replaceDisk(h *host) {
 	c.wipe(h)
 }
 
-// replaceDiskWithBackup is a mistake, because a backup starts a new group. The status must say so.
+// replaceDiskWithBackup is a mistake, because a backup starts a new group. A node that is not among
+// Config.Voters ignores the backup. Otherwise the status must name it.
 func (c *cluster) replaceDiskWithBackup(h *host, backup []byte) {
 	what := "replace the disk of " + withRole(h) + ", while Config.Raft.Backup is set"
-	c.begin(&fault{what: what, touches: []*host{h}, mayExit: true, word: "backup", end: func() {
+	c.begin(&fault{what: what, touches: []*host{h}, mayExit: true, word: "backup", onlyIfUnready: true, end: func() {
 		h.backup = nil
 		if h.member {
 			c.wipe(h)

@@ -128,14 +128,20 @@ func (c *cluster) checkLossOfMember(said survey) {
 	default:
 		c.log.notef("%v report no problems, so kill %s", said.calm, withRole(h))
 		h.supervisor.crash()
-		if !c.within(maxOutage, c.writes) {
-			c.failf(ruleCalm, "no write succeeds for %v", maxOutage)
-		}
+		c.checkWritesResume(ruleCalm, maxOutage)
 	}
 	c.log.notef("start %v again", h)
 	c.start(h)
 	if !c.becomesReady(h, 30*time.Second) && len(said.calm) == len(c.members()) {
 		c.failf(ruleCalm, "no member had problems, and %v is not ready 30 s after its start", h)
+	}
+}
+
+// checkWritesResume checks that a write succeeds after a member has stopped.
+func (c *cluster) checkWritesResume(r rule, limit time.Duration) {
+	limit = c.waitLimit(limit)
+	if !c.within(limit, c.writes) {
+		c.failf(r, "no write succeeds for %v", limit)
 	}
 }
 
@@ -155,9 +161,7 @@ func (c *cluster) stopIfAllowed(h *host) (stopped bool) {
 	c.log.notef("can-stop says yes, so %s gets SIGTERM", withRole(h))
 	began := time.Now()
 	c.terminate(h)
-	if !c.within(10*time.Second, c.writes) {
-		c.failf(ruleStop, "no write succeeds for 10 s")
-	}
+	c.checkWritesResume(ruleStop, 10*time.Second)
 	if faultless {
 		time.Sleep(requestTimeout)
 		if f, failed := c.load.failedSince(began, h.name); failed {
