@@ -2,12 +2,14 @@ package metrics_test
 
 import (
 	"encoding/json"
+	"fmt"
 	"io"
 	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -18,6 +20,7 @@ import (
 	"github.com/parley-go/parley/internal/adminapi"
 	"github.com/parley-go/parley/internal/diagnose"
 	metrics "github.com/parley-go/parley/metrics/prometheus"
+	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )
 
@@ -45,6 +48,24 @@ func TestEachKindOfProblemIsInTheStatusAndInAScrape(t *testing.T) {
 		})
 	}
 	require.ElementsMatch(t, diagnose.Kinds(), slices.Compact(slices.Sorted(slices.Values(covered))))
+}
+
+func TestSilentMembersOfManyGroupsDelayAScrapeOnlyOnce(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, collector := w.T(), metrics.New()
+		host := closed(w, must(raft.NewHost(raft.HostConfig{Transport: w.Join("a")})))
+		require.NoError(t, collector.Add("host", host))
+		const groups = 20 // more than a scrape asks of one host
+		for i := range groups {
+			name := fmt.Sprint("shard-", i)
+			config := raft.Config{Group: name, Storage: raft.NewMemoryStorage(), StateMachine: &stateMachine{}, Voters: []string{"a", "b", "c"}, Logger: quiet}
+			require.NoError(t, collector.Add(name, must(host.Start(config))))
+		}
+		began := time.Now()
+		scrape := text(t, collector) // scrapes twice
+		require.LessOrEqual(t, time.Since(began), 2*3*time.Second)
+		require.Equal(t, groups, strings.Count(scrape, `kind="no_leader",name="host"`))
+	})
 }
 
 // An observer has a status page and a collector for the same parts.
