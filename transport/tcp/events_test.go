@@ -90,7 +90,7 @@ func TestStats(t *testing.T) {
 		require.NoError(t, err)
 		eventually(t, "all is counted", func() bool {
 			return peerStats(b, "a").MessagesReceived == 4 && peerStats(a, "b").BytesReceived == 100_000 &&
-				peerStats(b, "a").ResponsesSent == 1 && peerStats(a, "b").Queued == 0
+				peerStats(b, "a").RequestsReceived == 1 && peerStats(b, "a").ResponsesSent == 1 && peerStats(a, "b").Queued == 0
 		})
 		here, there := peerStats(a, "b"), peerStats(b, "a")
 		require.Equal(t, uint64(4), here.MessagesSent)
