@@ -81,6 +81,7 @@ test_affected() { in_affected ". ./examples" go test; }
 race_affected() {
 	need gcc gcc libc6-dev
 	if grep -q '/redis ' "$work/affected"; then need redis-server redis-server; fi
+	if grep -q '/prometheus ' "$work/affected"; then need_promtool; fi
 	except="^\\.\$|$sequential" SIM_SEED=1001 with_more_memory in_affected . go test -race
 	in_affected "$(grep -v jetstream <<<"$adapters") ./examples" go test -race
 	in_affected ./pubsub/jetstream go test -race -short -parallel 8
