@@ -16,10 +16,10 @@ import (
 
 var errBadBlock = errors.New("a block is damaged")
 
-// A faultyStorage has faults that leave its log intact. A new snapshot ends the first two.
+// A faultyStorage has faults that leave its log intact. A new snapshot ends the first three.
 type faultyStorage struct {
 	*raft.MemoryStorage
-	failsOpen, failsRead, failsCreate, failsCompact atomic.Bool
+	failsOpen, failsRead, flipsBit, failsCreate, failsCompact atomic.Bool
 
 	creates atomic.Int64
 }
@@ -31,6 +31,7 @@ func (s *faultyStorage) CreateSnapshot(info raft.SnapshotInfo) (raft.SnapshotWri
 	}
 	s.failsOpen.Store(false)
 	s.failsRead.Store(false)
+	s.flipsBit.Store(false)
 	return s.MemoryStorage.CreateSnapshot(info)
 }
 
@@ -41,6 +42,9 @@ func (s *faultyStorage) OpenSnapshot() (raft.SnapshotReader, error) {
 	r, err := s.MemoryStorage.OpenSnapshot()
 	if s.failsRead.Load() {
 		r = unreadableSnapshot{r}
+	}
+	if s.flipsBit.Load() {
+		r = changedSnapshot{r}
 	}
 	return r, err
 }
@@ -55,6 +59,15 @@ func (s *faultyStorage) Compact(index uint64) error {
 type unreadableSnapshot struct{ raft.SnapshotReader }
 
 func (unreadableSnapshot) ReadAt([]byte, int64) (int, error) { return 0, errBadBlock }
+
+// A changedSnapshot returns wrong data without an error.
+type changedSnapshot struct{ raft.SnapshotReader }
+
+func (s changedSnapshot) ReadAt(b []byte, offset int64) (int, error) {
+	n, err := s.SnapshotReader.ReadAt(b, offset)
+	b[0] ^= 1
+	return n, err
+}
 
 // withFaultyStorage calls f with the only voter of a group, and a running node b.
 func withFaultyStorage(t *testing.T, config raft.Config, f func(ctx context.Context, t *testing.T, a *raft.Node, disk *faultyStorage)) {
@@ -73,12 +86,13 @@ func withFaultyStorage(t *testing.T, config raft.Config, f func(ctx context.Cont
 }
 
 func TestLeaderReplacesASnapshotThatItCannotRead(t *testing.T) {
-	for _, fault := range []string{"open", "read"} {
+	for _, fault := range []string{"open", "read", "checksum"} {
 		t.Run(fault, func(t *testing.T) {
 			withFaultyStorage(t, raft.Config{DisableSnapshots: true}, func(ctx context.Context, t *testing.T, a *raft.Node, disk *faultyStorage) {
 				require.NoError(t, a.Snapshot(ctx))
 				disk.failsOpen.Store(fault == "open")
 				disk.failsRead.Store(fault == "read")
+				disk.flipsBit.Store(fault == "checksum")
 				began := time.Now()
 				require.NoError(t, a.AddVoter(ctx, "b"))
 				require.Less(t, time.Since(began), 3*raft.DefaultElection)

@@ -98,6 +98,27 @@ func TestServerClosesASnapshotAfterItsLastRequest(t *testing.T) {
 	})
 }
 
+func TestServerVerifiesASnapshotThatIsCopiedAgain(t *testing.T) {
+	s := newSource(t, contentsOf(t, make([]byte, 2*PieceSize)))
+	var damage error
+	s.OnUnreadable = func(_ time.Duration, err error) { damage = err }
+	request := func(offsets ...uint64) {
+		for _, offset := range offsets {
+			require.NoError(t, s.request(0, 1, offset))
+			s.Workers.Wait()
+		}
+	}
+	request(0, PieceSize, 2*PieceSize, 0)
+	require.NoError(t, damage)
+
+	s.contents[PieceSize]++
+	request(0, PieceSize, 0)
+	require.NoError(t, damage, "no copy has reached the end since the last check")
+	request(2*PieceSize, 0)
+	require.ErrorIs(t, damage, ErrDamaged)
+	require.Zero(t, s.openReaders())
+}
+
 // A response with a piece has less than 64 KiB.
 func TestPiecesFitIntoACall(t *testing.T) {
 	m := core.Membership{Voters: []string{"a", "b", "c"}}
