@@ -48,6 +48,36 @@ func (c healthCheck) links(ctx context.Context, name string) linkCheck {
 	return linkCheck{unreachable: r.Unreachable, err: err}
 }
 
+// repeatFailedLinks gives the links between voters that answer a second chance, in the time that is
+// left. After a voter has restarted, the transports of the others may pause before they dial it, and
+// its own check has only now ended that pause. A voter may also just have learned that the node that
+// asks is a member.
+func (c healthCheck) repeatFailedLinks(ctx context.Context, members []MemberHealth, checks []linkCheck) {
+	answers := func(name string) bool {
+		return slices.ContainsFunc(members, func(m MemberHealth) bool { return m.Node == name && !m.Silent })
+	}
+	var requests sync.WaitGroup
+	for i, first := range checks {
+		failed := first.err != nil || slices.ContainsFunc(first.unreachable, answers)
+		if failed && !members[i].Silent {
+			requests.Go(func() { checks[i] = first.merge(c.links(ctx, members[i].Node)) })
+		}
+	}
+	requests.Wait()
+}
+
+// merge returns the result of two checks of one voter. A link works if it has worked in one of them.
+func (first linkCheck) merge(second linkCheck) linkCheck {
+	switch {
+	case second.err != nil:
+		return first
+	case first.err != nil:
+		return second
+	}
+	hasAnswered := func(name string) bool { return !slices.Contains(second.unreachable, name) }
+	return linkCheck{unreachable: slices.DeleteFunc(first.unreachable, hasAnswered)}
+}
+
 // checkLinks answers the request of healthCheck.links.
 func (n *Node) checkLinks(ctx context.Context, timeout time.Duration) peer.Report {
 	unreachable := unreachableVoters(ctx, n.local, min(timeout, n.config.Election))
