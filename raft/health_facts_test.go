@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -70,6 +71,46 @@ func TestHealthShowsDiskSpace(t *testing.T) {
 		require.NoError(t, err)
 		require.Zero(t, free)
 		require.Equal(t, m.TotalSpace, total)
+	})
+}
+
+// A slowSpaceStorage tells its free space only after release is closed.
+type slowSpaceStorage struct {
+	*raft.MemoryStorage
+	release chan struct{}
+	calls   atomic.Int64
+}
+
+func (s *slowSpaceStorage) DiskSpace() (free, total uint64, err error) {
+	s.calls.Add(1)
+	<-s.release
+	return 1, 2, nil
+}
+
+func TestHealthDoesNotWaitForDiskSpaceThatHangs(t *testing.T) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t := w.T()
+		disk := &slowSpaceStorage{MemoryStorage: raft.NewMemoryStorage(), release: make(chan struct{})}
+		n := must(raft.Start(raft.Config{Transport: w.Join("a"), Storage: disk, StateMachine: &recorder{}, Voters: abc[:1]}))
+		defer n.Close()
+		require.NoError(t, n.Ready(t.Context()))
+		time.AfterFunc(time.Minute, func() { close(disk.release) })
+		began := w.Elapsed()
+		for range 3 {
+			m := must(n.Health(t.Context())).Members[0]
+			require.Empty(t, m.Problem)
+			require.Zero(t, m.TotalSpace)
+		}
+		_, _, err := n.DiskSpace()
+		require.ErrorContains(t, err, "has not told its free space within 100ms")
+		require.Equal(t, raft.DefaultHeartbeat, w.Elapsed()-began)
+		require.EqualValues(t, 1, disk.calls.Load())
+
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 2, must(n.Health(t.Context())).Members[0].TotalSpace)
+		require.NoError(t, n.Close())
+		_, _, err = n.DiskSpace()
+		require.ErrorIs(t, err, raft.ErrClosed)
 	})
 }
 

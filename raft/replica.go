@@ -74,6 +74,7 @@ type replica struct {
 	snapshots fetchState
 	retention retention
 	watchdog  watchdog
+	spaceCall *spaceCall // nil if none is running
 
 	workers sync.WaitGroup // all goroutines of the node
 }

@@ -61,7 +61,7 @@ func (n *replica) leaderSilence(now time.Duration) time.Duration {
 func (n *replica) report() peer.Report {
 	r := n.reportProgress()
 	r.Release = release.Version()
-	free, total, err := diskSpace(n.config.Storage)
+	free, total, err := n.diskSpace()
 	if err == nil {
 		r.FreeSpace, r.TotalSpace = free, total
 	}

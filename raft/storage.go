@@ -1,9 +1,6 @@
 package raft
 
-import (
-	"errors"
-	"io"
-)
+import "io"
 
 // A Storage saves the log, the hard state and the snapshots of one node. Package raft/wal
 // saves them on disk. [MemoryStorage] keeps them in memory, for tests. Use package
@@ -81,18 +78,4 @@ type SnapshotReader interface {
 	Info() SnapshotInfo
 	// Size returns the number of bytes in the snapshot.
 	Size() int64
-}
-
-// DiskSpace returns the free and the total bytes of the disk under the Storage. The error is
-// errors.ErrUnsupported if the Storage cannot tell.
-func (n *Node) DiskSpace() (free, total uint64, err error) { return diskSpace(n.config.Storage) }
-
-func diskSpace(s Storage) (free, total uint64, err error) {
-	disk, ok := s.(interface {
-		DiskSpace() (free, total uint64, err error)
-	})
-	if !ok {
-		return 0, 0, errors.ErrUnsupported
-	}
-	return disk.DiskSpace()
 }
