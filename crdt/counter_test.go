@@ -256,3 +256,11 @@ func TestPruneAndCombineWithEveryFormOfName(t *testing.T) {
 		require.Equal(t, `{"0":2}`, delta.String(), form)
 	}
 }
+
+func TestUnusedDeltaOfGCounterIsNotAllocated(t *testing.T) {
+	if testing.CoverMode() != "" {
+		t.Skip("coverage counters keep Add from being inlined")
+	}
+	c := crdt.NewGCounter("a")
+	require.Zero(t, testing.AllocsPerRun(100, func() { c.Add(1) }))
+}

@@ -18,6 +18,7 @@ type counts struct {
 	// names are needed until no state contains their original parts.
 	combined []string
 	recorder *recorder[counts]
+	ownIndex int // where this replica's part was last found; only a hint
 }
 
 // A count is the part of one replica. It is never zero.
@@ -35,25 +36,36 @@ func (c *count) merge(theirs *count) (changed bool) {
 	return changed
 }
 
-// add counts for this replica and returns the delta, which holds its whole count.
-func (c *counts) add(up, down uint64) (delta counts) {
+// add counts for this replica and returns the parts of the delta, which hold its whole count. They
+// are in the buffer, so that a caller that ignores the delta allocates nothing.
+func (c *counts) add(up, down uint64, buffer *[1]count) (delta []count) {
 	own := count{replica: c.startChange(up > 0 || down > 0)}
-	i, found := findPart(c.parts, own.replica)
+	i, found := c.findOwnPart()
 	if found {
 		own = c.parts[i]
 	}
 	own.up, own.down = addSaturating(own.up, up), addSaturating(own.down, down)
 	switch {
 	case own.up == 0 && own.down == 0:
-		return counts{}
+		return nil
 	case found:
 		c.parts[i] = own
 	default:
 		c.parts = slices.Insert(c.parts, i, own)
 	}
-	delta.parts = []count{own}
-	c.recorder.add(delta)
-	return delta
+	if c.recorder != nil {
+		c.recorder.add(counts{parts: []count{own}})
+	}
+	buffer[0] = own
+	return buffer[:]
+}
+
+func (c *counts) findOwnPart() (i int, found bool) {
+	if c.ownIndex < len(c.parts) && c.parts[c.ownIndex].replica == c.replica {
+		return c.ownIndex, true
+	}
+	c.ownIndex, found = findPart(c.parts, c.replica)
+	return c.ownIndex, found
 }
 
 func (c *counts) merge(other *counts) (changed bool) {

@@ -29,10 +29,15 @@ func NewGCounter(replica string) *GCounter {
 
 // Add adds n and returns the delta. The count of a replica stops at the maximum uint64.
 func (c *GCounter) Add(n uint64) *GCounter {
+	// Add must stay small enough to be inlined, so that an unused delta is not allocated.
+	return &GCounter{counts: counts{parts: c.add(n, new([1]count))}}
+}
+
+func (c *GCounter) add(n uint64, buffer *[1]count) (delta []count) {
 	if c.parent != nil {
 		c.parent.store.(*dotCounts).add(c.parent, n, 0)
 	}
-	return &GCounter{counts: c.counts.add(n, 0)}
+	return c.counts.add(n, 0, buffer)
 }
 
 // Value returns the sum, or the maximum uint64 if it is larger.

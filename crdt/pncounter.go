@@ -35,7 +35,7 @@ func (c *PNCounter) Add(n int64) *PNCounter {
 	if c.parent != nil {
 		c.parent.store.(*dotCounts).add(c.parent, up, down)
 	}
-	return &PNCounter{counts: c.counts.add(up, down)}
+	return &PNCounter{counts: counts{parts: c.counts.add(up, down, new([1]count))}}
 }
 
 // Value returns the sum, or the nearest int64 if it is out of range.
