@@ -46,10 +46,12 @@ func Start(config Config) (*Cache, error) {
 	c := &Cache{config: config, started: time.Now(), stopServing: func() {}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	if config.Transport == nil {
-		c.loaded, c.copies = newEntries(config.MaxBytes), newEntries(0)
+		c.loaded, c.copies = newEntries(config.MaxBytes, config.StaleOnError), newEntries(0, 0)
 		return c, nil
 	}
-	c.loaded, c.copies = newEntries(config.MaxBytes/8*7), newEntries(config.MaxBytes/8)
+	c.loaded, c.copies = newEntries(config.MaxBytes/8*7, config.StaleOnError), newEntries(config.MaxBytes/8, 0)
+	// A value can be used until it is too old for StaleOnError, and then be on its way in a fetch.
+	c.invalidations.recent.lifetime = config.TTL + config.StaleOnError + config.LoadTimeout + 2*config.PeerTimeout
 	var err error
 	if c.hot, err = ring.NewHotKeys(ring.HotKeysConfig{Threshold: 0.002, Window: 8000}); err != nil { // hot from 16 fetches
 		return nil, err

@@ -9,18 +9,23 @@ import (
 	"github.com/parley-go/parley/transport"
 )
 
-// Config configures a Cache. Only Load is required. Use the same settings on all nodes.
+// Config configures a Cache. Only Load or LoadWithTTL is required. Use the same settings on all nodes.
 type Config struct {
 	// Load reads the value of a key from the source. It returns or wraps ErrNotFound if there is
 	// none. It runs concurrently for different keys. Its context ends after LoadTimeout or at Close,
 	// but not with that of a caller, because several callers may wait for it. A panic becomes their
 	// error. The Cache copies the value.
 	Load func(ctx context.Context, key string) ([]byte, error)
+	// LoadWithTTL replaces Load for values that have a lifetime of their own, such as tokens. Its ttl
+	// takes the place of TTL for this value, and is cut to TTL if it is longer. A ttl of 0 or less
+	// means that the value has expired, so the next Get loads it again. With an error, ttl is ignored.
+	LoadWithTTL func(ctx context.Context, key string) (value []byte, ttl time.Duration, err error)
 	// Save writes a value to the source. Only Set needs it.
 	Save func(ctx context.Context, key string, value []byte) error
 
 	// MaxBytes limits the memory of this node. An entry counts as its key, its value and 160 bytes.
-	// A value may have an eighth of MaxBytes. Default 64 MiB; at least 64 KiB.
+	// A value may have an eighth of MaxBytes. Expired entries make room first. With a Transport, the node
+	// also remembers up to 1 MiB of the keys that it has invalidated. Default 64 MiB; at least 64 KiB.
 	MaxBytes int64
 	// TTL is how long a value is used after its load began. Up to a tenth is taken off at random, so
 	// that values that were loaded together do not expire together. A read in the last tenth of the
@@ -31,7 +36,8 @@ type Config struct {
 	// StaleOnError is how long an expired value is still returned if Load fails. Load is then tried
 	// once a second, and a Get waits for it for a second at most. The expired value is also returned
 	// when a Get has waited half to three quarters of the time until its deadline, in case the source
-	// hangs. An invalidated value is never returned. Default 0; at most 10 years.
+	// hangs. An invalidated value is never returned. A full cache keeps an expired value only if a Get
+	// has tried to load it again. Default 0; at most 10 years.
 	StaleOnError time.Duration
 	// LoadTimeout limits the wait for one call of Load. Default 10 s; 1 ms to 1 hour.
 	LoadTimeout time.Duration
@@ -48,7 +54,8 @@ type Config struct {
 	// Transport. See [Cache.SetMembers].
 	Members []string
 	// PeerTimeout is how long a member has to confirm an invalidation, or that it is alive. A Get waits
-	// up to 1.5 times that long for a silent owner. Default 1 s; 1 ms to 1 hour.
+	// up to 1.5 times that long for a silent owner. A member that has not answered for that
+	// time is asked whether it is alive. Default 1 s; 1 ms to 1 hour.
 	PeerTimeout time.Duration
 }
 
@@ -66,7 +73,8 @@ func (c *Config) validate() error {
 	const tenYears = 10 * 366 * 24 * time.Hour
 	within := func(d, most time.Duration) bool { return d >= time.Millisecond && d <= most }
 	check := validate.New(ErrInvalid, "Config")
-	check.Field(c.Load != nil, "Load", nil, "set")
+	check.Field(c.Load != nil || c.LoadWithTTL != nil, "Load", nil, "set")
+	check.Field(c.Load == nil || c.LoadWithTTL == nil, "LoadWithTTL", "set", "nil if Load is set")
 	check.Field(c.MaxBytes >= 64<<10, "MaxBytes", c.MaxBytes, "at least 65536")
 	check.Field(within(c.TTL, tenYears), "TTL", c.TTL, "1ms to 10 years")
 	check.Field(c.NotFoundTTL == c.TTL || within(c.NotFoundTTL, c.TTL), "NotFoundTTL", c.NotFoundTTL, "1ms to TTL")

@@ -7,6 +7,8 @@
 //	...
 //	err = users.Invalidate(ctx, "42") // after the database has changed
 //
+// If each value has a lifetime of its own, as a token has, use Config.LoadWithTTL.
+//
 // With a Transport and Members, each key has an owner. The owner loads it, and the other nodes fetch
 // it from there. A node keeps a copy of the keys that it fetches often. If the owner does not answer,
 // a node asks the next one on the ring, and then loads the key itself.
@@ -14,20 +16,28 @@
 // # Guarantees
 //
 //   - After Invalidate has returned nil, no new Get on any node returns a value whose load began
-//     before the call. This needs all running nodes in the member list of the node that calls it.
+//     before the call. This needs all running nodes in the member list of the node that calls it,
+//     except those that are not in their own list.
 //   - Whatever fails, no value stays in the cache for longer than TTL after its load began. With
 //     StaleOnError it may be returned for that much longer, marked as Stale.
 //   - One load of a key runs at a time in the cluster, while the nodes agree on the members and reach
 //     the owner. Otherwise one runs on each node at most. An invalidation or a LoadTimeout allows one more.
+//     A node that is not in its own list has no such limit.
 //
 // # What to know
 //
 //   - Invalidate calls every member twice. So the package is for up to about 50 nodes, and for data
 //     that is read far more often than changed.
 //   - While a member is down, Invalidate returns an error. Remove failed members with SetMembers.
+//   - A node that the others have removed, but that still runs, returns old values until TTL has
+//     passed. The example of [Cache.SetMembers] shows a readiness check that fails on such a node.
+//   - If Load fails on the owner, Get fails on all nodes. So start the cache once the source is
+//     reachable. To stop a node, stop its clients, remove it from the members, close the cache, and
+//     close the source last.
+//   - If a value exceeds a message of the Transport, each node loads it itself.
 //   - No data moves when the members change. A new owner loads its keys again.
-//   - Eviction weighs how recently and how often a key was read, so a scan does not push out
-//     popular keys. The algorithm is S3-FIFO (Yang et al., SOSP 2023).
+//   - Expired entries are evicted first. Then eviction weighs how recently and how often a key was
+//     read, so a scan does not push out popular keys. The algorithm is S3-FIFO (Yang et al., SOSP 2023).
 //
 // # When to use otter
 //

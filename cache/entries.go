@@ -10,13 +10,15 @@ import (
 	"github.com/parley-go/parley/internal/contexterror"
 )
 
-// An entry is a result of Load. Times are those of Cache.now. In a store, only retryAt changes.
+// An entry is a result of Load. Times are those of Cache.now. In a store, only retryAt and
+// isReserve change.
 type entry struct {
 	value     []byte
 	loadedAt  time.Duration // when the load began
 	reloadAt  time.Duration // until then, a read has nothing else to do
 	expiresAt time.Duration
 	retryAt   time.Duration // not 0 if a later load has failed; guarded by Cache.mu
+	isReserve bool          // a later load has begun, and may fail; guarded by Cache.mu
 	notFound  bool
 	stale     bool // never set in a store
 }
@@ -64,16 +66,24 @@ type entries struct {
 	flights map[string]*flight
 }
 
-func newEntries(maxBytes int64) entries {
-	return entries{s3fifo.New[entry](maxBytes), map[string]*flight{}}
+// newEntries returns a store in which expired entries make room first. An entry that stands in for a
+// failing load counts as expired only after staleOnError.
+func newEntries(maxBytes int64, staleOnError time.Duration) entries {
+	expiresAt := func(e *entry) time.Duration {
+		if e.isReserve {
+			return e.expiresAt + staleOnError
+		}
+		return e.expiresAt
+	}
+	return entries{s3fifo.New(maxBytes, expiresAt), map[string]*flight{}}
 }
 
 // finish gives the result of f to the callers that wait, and stores it if keep is true.
-func (s entries) finish(key string, f *flight, keep bool) {
+func (s entries) finish(key string, f *flight, keep bool, now time.Duration) {
 	if s.flights[key] == f {
 		delete(s.flights, key)
 		if keep { // the key may be a part of a large string
-			s.store.Put(strings.Clone(key), f.entry, int64(len(key)+cap(f.entry.value)+entryOverhead))
+			s.store.Put(strings.Clone(key), f.entry, int64(len(key)+cap(f.entry.value)+entryOverhead), now)
 		}
 	}
 	if f.done != nil {

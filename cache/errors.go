@@ -13,7 +13,7 @@ const (
 	// ErrNotFound means that the source has no value for the key.
 	ErrNotFound = transport.Code("cache: not found")
 	// ErrTooLarge means that a key has more than 4,096 bytes, or that a value exceeds an eighth of
-	// MaxBytes or a message of the Transport.
+	// MaxBytes.
 	ErrTooLarge = transport.Code("cache: too large")
 )
 

@@ -65,13 +65,55 @@ func Example() {
 	// Ann, after 2 loads
 }
 
+// Each token is cached until it expires, and for TTL at most.
+func ExampleConfig_loadWithTTL() {
+	lifetimes := map[string]time.Duration{"valid": 10 * time.Minute, "expired": 0}
+	tokens := must(cache.Start(cache.Config{
+		TTL: time.Hour,
+		LoadWithTTL: func(_ context.Context, client string) ([]byte, time.Duration, error) {
+			return []byte("token of " + client), lifetimes[client], nil
+		},
+	}))
+	defer tokens.Close()
+	for _, client := range []string{"valid", "valid", "expired", "expired"} {
+		must(tokens.Get(context.Background(), client))
+		fmt.Println(client, tokens.Stats().Loads)
+	}
+	// Output:
+	// valid 1
+	// valid 1
+	// expired 2
+	// expired 3
+}
+
+// followMembers keeps the members of the cache up to date until ctx ends.
+func followMembers(ctx context.Context, cluster *gossip.Cluster, c *cache.Cache, changed func(names []string)) {
+	for members := range cluster.Views(ctx, "") {
+		var names []string
+		for _, member := range members {
+			names = append(names, member.Name)
+		}
+		if c.SetMembers(names) == nil {
+			changed(names)
+		}
+	}
+}
+
+// isReady is the readiness check of a node, whose cache has the given number of members. HasQuorum
+// alone is not enough, because it stays true for a minute on a node that has lost all contact.
+func isReady(cluster *gossip.Cluster, c *cache.Cache, members int) bool {
+	return cluster.HasQuorum() && len(c.Stats().Unreachable) <= members/2
+}
+
 // The members follow gossip. A node that gossip has declared failed, but that still runs, gets no
-// invalidations. So let your readiness check fail while HasQuorum is false.
+// invalidations. So let your readiness check fail while HasQuorum is false, and while
+// Stats.Unreachable has more than half of the members.
 func ExampleCache_SetMembers() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	db, network := new(database), mem.NewNetwork()
 	nodes := map[string]*cache.Cache{}
+	clusters := map[string]*gossip.Cluster{}
 	var complete sync.WaitGroup
 	for _, name := range []string{"a", "b"} {
 		t := must(network.Join(name))
@@ -84,26 +126,22 @@ func ExampleCache_SetMembers() {
 
 		complete.Add(1)
 		knowsBoth := sync.OnceFunc(complete.Done)
-		go func() {
-			for range cluster.Events(ctx) {
-				var names []string
-				for member := range cluster.Members() {
-					names = append(names, member.Name)
-				}
-				if users.SetMembers(names) == nil && len(names) == 2 {
-					knowsBoth()
-				}
+		go followMembers(ctx, cluster, users, func(names []string) {
+			if len(names) == 2 {
+				knowsBoth()
 			}
-		}()
-		nodes[name] = users
+		})
+		nodes[name], clusters[name] = users, cluster
 	}
 	complete.Wait()
+	fmt.Println("ready:", isReady(clusters["a"], nodes["a"], 2))
 
 	for _, name := range []string{"Ann", "Anna"} {
 		check(nodes["a"].Set(ctx, "42", []byte(name)))
 		fmt.Printf("%s\n", must(nodes["b"].Get(ctx, "42")).Value)
 	}
 	// Output:
+	// ready: true
 	// Ann
 	// Anna
 }

@@ -80,6 +80,10 @@ func (c *Cache) entryOrLoad(ctx context.Context, key string) (entry, *flight, er
 	load, wasRunning := c.loaded.flights[key]
 	if !wasRunning && (held == nil || now >= max(held.reloadAt, held.retryAt)) {
 		load = c.startLoad(ctx, key)
+		if held != nil && !held.notFound {
+			held.isReserve = true
+			c.loaded.store.ExpiryChanged(key)
+		}
 	}
 	switch {
 	case held == nil && load == nil:
@@ -120,15 +124,17 @@ func (c *Cache) startLoad(ctx context.Context, key string) *flight {
 	c.stats.Loading++
 	c.stats.Loads++
 	load, began := new(flight), c.now()
-	c.loaded.flights[key] = load
+	if !c.members.isOutsider {
+		c.loaded.flights[key] = load
+	}
 	c.goroutines.Go(func() {
-		value, err := c.awaitLoad(ctx, key)
+		value, ttl, err := c.awaitLoad(ctx, key)
 		if err == nil {
 			err = c.checkValue(key, value)
 		}
 		switch {
 		case err == nil:
-			load.entry = newEntry(began, c.config.TTL)
+			load.entry = newEntry(began, min(max(ttl, 0), c.config.TTL))
 			load.entry.value = bytes.Clone(value)
 		case errors.Is(err, ErrNotFound):
 			load.entry = newEntry(began, c.config.NotFoundTTL)
@@ -142,30 +148,30 @@ func (c *Cache) startLoad(ctx context.Context, key string) *flight {
 }
 
 func newEntry(began, ttl time.Duration) entry {
-	ttl -= time.Duration(rng.Uint64() % uint64(ttl/10))
+	ttl -= time.Duration(rng.Uint64() % uint64(max(ttl/10, 1)))
 	return entry{loadedAt: began, reloadAt: began + ttl - ttl/10, expiresAt: began + ttl}
 }
 
 func (c *Cache) finishLoad(key string, load *flight) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	failed := load.err != nil
+	failed, now := load.err != nil, c.now()
 	if failed {
 		c.stats.LoadFailures++
-		now := c.now()
 		if held := c.usableEntry(key, now); held != nil {
 			held.retryAt = now + retryInterval
 			load.entry, load.err = c.inPlaceOfLoad(*held, now), nil
 		}
 	}
-	c.loaded.finish(key, load, !failed && !c.members.isOutsider)
+	c.loaded.finish(key, load, !failed, now)
 }
 
 // awaitLoad calls Load in a goroutine of its own, because Load may ignore its context.
-func (c *Cache) awaitLoad(ctx context.Context, key string) ([]byte, error) {
+func (c *Cache) awaitLoad(ctx context.Context, key string) ([]byte, time.Duration, error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.config.LoadTimeout)
 	defer cancel()
 	var value []byte
+	var ttl time.Duration
 	err := errGoexit
 	done := make(chan struct{})
 	go func() {
@@ -178,21 +184,29 @@ func (c *Cache) awaitLoad(ctx context.Context, key string) ([]byte, error) {
 			c.mu.Unlock()
 			close(done)
 		}()
-		value, err = c.config.Load(ctx, key)
+		value, ttl, err = c.callLoad(ctx, key)
 	}()
 	select {
 	case <-c.ctx.Done():
-		return nil, ErrClosed
+		return nil, 0, ErrClosed
 	case <-ctx.Done():
 	case <-done:
 		if err == nil {
-			return value, nil
+			return value, ttl, nil
 		}
 		if ctx.Err() == nil {
-			return nil, fmt.Errorf("cache: loading %.64q: %w", key, err)
+			return nil, 0, fmt.Errorf("cache: loading %.64q: %w", key, err)
 		}
 	}
-	return nil, fmt.Errorf("cache: loading %.64q took more than %v (LoadTimeout): %w", key, c.config.LoadTimeout, ctx.Err())
+	return nil, 0, fmt.Errorf("cache: loading %.64q took more than %v (LoadTimeout): %w", key, c.config.LoadTimeout, ctx.Err())
+}
+
+func (c *Cache) callLoad(ctx context.Context, key string) ([]byte, time.Duration, error) {
+	if c.config.LoadWithTTL != nil {
+		return c.config.LoadWithTTL(ctx, key)
+	}
+	value, err := c.config.Load(ctx, key)
+	return value, c.config.TTL, err
 }
 
 var errGoexit = errors.New("the function has ended its goroutine")

@@ -145,15 +145,25 @@ func TestFloodOfKeysIsRejected(t *testing.T) {
 }
 
 func TestTooLarge(t *testing.T) {
-	for _, size := range []int{5 << 20, 9 << 20} { // more than a message; more than an eighth of MaxBytes
-		load := func(context.Context, string) ([]byte, error) { return make([]byte, size), nil }
-		runCluster(t, cache.Config{Load: load}, func(t *testing.T, c *cluster) {
-			require.ErrorIs(t, c.getError(c.b), cache.ErrTooLarge)
-			_, err := c.b.Get(t.Context(), strings.Repeat("k", 4097))
-			require.ErrorContains(t, err, "4097 bytes, the limit is 4096")
-			require.Empty(t, c.b.Stats().Unreachable)
-		})
-	}
+	load := func(context.Context, string) ([]byte, error) { return make([]byte, 9<<20), nil }
+	runCluster(t, cache.Config{Load: load}, func(t *testing.T, c *cluster) {
+		require.ErrorIs(t, c.getError(c.b), cache.ErrTooLarge)
+		_, err := c.b.Get(t.Context(), strings.Repeat("k", 4097))
+		require.ErrorContains(t, err, "4097 bytes, the limit is 4096")
+		require.Empty(t, c.b.Stats().Unreachable)
+	})
+}
+
+func TestValueThatExceedsAMessageIsLoadedByTheCaller(t *testing.T) {
+	load := func(context.Context, string) ([]byte, error) { return make([]byte, 5<<20), nil }
+	runCluster(t, cache.Config{Load: load}, func(t *testing.T, c *cluster) {
+		for range 2 {
+			require.Equal(t, 5<<20, len(c.get(c.c)))
+		}
+		require.EqualValues(t, 1, c.c.Stats().Fetches)
+		require.Zero(t, c.b.Stats().Loads)
+		require.Empty(t, c.c.Stats().Unreachable)
+	})
 }
 
 func TestCloseEndsCalls(t *testing.T) {

@@ -35,7 +35,7 @@ func runCluster(t *testing.T, config cache.Config, test func(t *testing.T, c *cl
 		c := &cluster{World: w, key: keyOfAThenB(t)}
 		c.onLoad(func() error { return nil })
 		config.Members = []string{"a", "b", "c"}
-		if config.Load == nil {
+		if config.Load == nil && config.LoadWithTTL == nil {
 			config.Load = c.load
 		}
 		var nodes []*cache.Cache

@@ -14,7 +14,7 @@ type members struct {
 	ring       *ring.Ring
 	peers      map[string]*peer // without this node
 	former     []string         // the last maxFormer peers that were removed
-	isOutsider bool             // this node is no member, so it gets no invalidations and must store nothing
+	isOutsider bool             // this node is no member, so it gets no invalidations, and registers no flights
 }
 
 const maxFormer = 1000
@@ -33,9 +33,13 @@ func (m *members) peersFor(key string) (peers [2]*peer) {
 // SetMembers replaces the names of the nodes. Their order does not matter, and the nodes need not get
 // the list at the same time.
 //
-// A member that returns to the list, or that may have missed an invalidation of this node, has to drop
-// all its entries before this node asks it. A node that is not in its own list stores nothing, and
-// fetches every key.
+// Before this node asks a new member, that member has to drop the keys that this node has recently
+// invalidated. A member that returns to the list has to drop all its entries, because it may have
+// missed the invalidations of any node. If this node was alone in its list meanwhile, all members
+// count as new.
+//
+// A node that is not in its own list gets no invalidations. So it stores nothing, and each Get
+// fetches or loads the key itself.
 //
 // Errors: ErrInvalid, ErrClosed.
 func (c *Cache) SetMembers(names []string) error {
@@ -60,7 +64,7 @@ func (c *Cache) SetMembers(names []string) error {
 		if p := old.peers[name]; p != nil {
 			m.peers[name] = p
 		} else if name != self {
-			m.peers[name] = startPeer(c, name, c.invalidations.hasBegun || slices.Contains(old.former, name))
+			m.peers[name] = startPeer(c, name, slices.Contains(old.former, name))
 		}
 	}
 	for name, p := range old.peers {
@@ -70,6 +74,9 @@ func (c *Cache) SetMembers(names []string) error {
 		}
 	}
 	m.former = m.former[max(0, len(m.former)-maxFormer):]
+	if len(m.peers) == 0 { // like a node that has just started, it cannot tell what the others miss
+		m.former = nil
+	}
 	if m.isOutsider != old.isOutsider {
 		c.drop(dropEntries, allKeys())
 	}

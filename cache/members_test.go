@@ -1,6 +1,7 @@
 package cache_test
 
 import (
+	"context"
 	"testing"
 	"time"
 
@@ -85,6 +86,47 @@ func TestSecondCacheOfAServiceIsRefused(t *testing.T) {
 			require.ErrorIs(t, err, cache.ErrInvalid)
 			require.ErrorContains(t, err, "Config.Service")
 			require.NoError(t, first.Close())
+		}
+	})
+}
+
+func TestNodeOutsideItsListReturnsNothingOld(t *testing.T) {
+	for _, members := range [][]string{{"a", "b"}, {"down"}} { // it fetches; it loads
+		runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+			require.NoError(t, c.a.SetMembers([]string{"a", "b"}))
+			require.NoError(t, c.c.SetMembers(members))
+			require.NoError(t, c.Join("down").Close())
+			old := c.getLater(c.c)
+			c.pass(loadTime / 2)
+			require.NoError(t, c.change(c.a))
+			require.Equal(t, "1", c.get(c.c))
+			require.Equal(t, "0", <-old)
+		})
+	}
+}
+
+func TestCallerWithAShortDeadlineRevealsASilentOwner(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		c.Cut("c", "a")
+		c.pass(loadTime)
+		ctx, cancel := context.WithTimeout(t.Context(), loadTime)
+		defer cancel()
+		_, err := c.c.Get(ctx, c.key)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		c.pass(1500 * time.Millisecond)
+		require.Contains(t, c.c.Stats().Unreachable, "a")
+	})
+}
+
+func TestNodeThatWasAloneCostsTheOthersOnlyItsKeys(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		for _, key := range []string{"other", c.key} {
+			c.makeCopies()
+			require.NoError(t, c.c.SetMembers([]string{"c"}))
+			require.NoError(t, c.c.Invalidate(t.Context(), key))
+			require.NoError(t, c.c.SetMembers([]string{"a", "b", "c"}))
+			c.pass(loadTime)
+			require.Equal(t, key == c.key, c.a.Stats().Entries == 0)
 		}
 	})
 }

@@ -7,14 +7,15 @@ import (
 )
 
 var (
-	errMustDrop    = errors.New("it may have missed an invalidation, and has not dropped its entries yet")
+	errMustDrop    = errors.New("it may have missed an invalidation, and has not dropped those keys yet")
 	errRemoved     = errors.New("it is no member any more")
 	errStopping    = errors.New("it is stopping")
 	errOtherFormat = errors.New("it uses another format, or its service of this name is no cache")
 )
 
 // A peer is another member. A fetch may take as long as a load, so no timeout could tell a slow load
-// from a silent peer. Instead, a goroutine checks that the peer is alive while fetches wait for it.
+// from a silent peer. Instead, a goroutine checks that the peer is alive while fetches wait for it,
+// after a fetch has failed, and when the peer has not answered for a while.
 type peer struct {
 	cache *Cache
 	name  string
@@ -23,9 +24,12 @@ type peer struct {
 	// The other fields are guarded by cache.mu.
 	problem error // the peer is asked only while this is nil
 	fetches map[*flight]openFetch
+	checkAt time.Duration // when the peer is checked even if nothing waits for it
 	// missed counts the invalidations that the peer may have missed. madeUp is what missed was before
-	// the peer last dropped all its entries.
+	// the peer last dropped their keys. The next two fields matter only while missed is larger.
 	missed, madeUp uint64
+	missedFrom     time.Duration // when the first of them began
+	hasReturned    bool          // it may also have missed those of other nodes
 }
 
 type openFetch struct {
@@ -33,10 +37,12 @@ type openFetch struct {
 	cancel context.CancelFunc
 }
 
-func startPeer(c *Cache, name string, mustDrop bool) *peer {
+// startPeer needs c.mu.
+func startPeer(c *Cache, name string, hasReturned bool) *peer {
 	ctx, stop := context.WithCancel(c.ctx)
-	p := &peer{cache: c, name: name, stop: stop, fetches: map[*flight]openFetch{}}
-	if mustDrop {
+	p := &peer{cache: c, name: name, stop: stop, fetches: map[*flight]openFetch{}, hasReturned: hasReturned}
+	p.postponeCheck()
+	if hasReturned || !c.invalidations.recent.isEmpty(c.now()) {
 		p.missed, p.problem = 1, errMustDrop
 	}
 	c.goroutines.Go(func() { p.watch(ctx) })
@@ -48,7 +54,7 @@ func (p *peer) watch(ctx context.Context) {
 	defer ticker.Stop()
 	for {
 		if p.needsCheck() {
-			_ = p.drop(ctx, dropEntries, keySet{}) // records its error as the problem
+			_ = p.drop(ctx, dropEntries, keySet{}, 0) // records its error as the problem
 		}
 		select {
 		case <-ticker.C:
@@ -72,7 +78,16 @@ func (p *peer) needsCheck() bool {
 			f.cancel()
 		}
 	}
-	return p.problem != nil || len(p.fetches) > 0
+	return p.problem != nil || len(p.fetches) > 0 || c.now() >= p.checkAt
+}
+
+// postponeCheck needs cache.mu.
+func (p *peer) postponeCheck() { p.checkAt = p.cache.now() + p.cache.config.PeerTimeout }
+
+func (p *peer) checkSoon() {
+	p.cache.mu.Lock()
+	defer p.cache.mu.Unlock()
+	p.checkAt = 0
 }
 
 // fail needs cache.mu.
@@ -107,13 +122,14 @@ func (p *peer) fetchFailed(err error) {
 	p.problem = err
 }
 
-// drop tells the peer to drop keys, or all its entries if it has missed an invalidation.
-func (p *peer) drop(ctx context.Context, kind requestKind, keys keySet) error {
+// drop tells the peer to drop the keys of an invalidation that began at the given time, and the keys
+// that the peer may have missed.
+func (p *peer) drop(ctx context.Context, kind requestKind, keys keySet, began time.Duration) error {
 	isInvalidation := keys.all || len(keys.list) > 0
 	p.cache.mu.Lock()
 	missed := p.missed
 	if missed > p.madeUp {
-		kind, keys = dropEntries, allKeys()
+		kind, keys = dropEntries, p.missedKeys().union(keys)
 	}
 	p.cache.mu.Unlock()
 
@@ -123,16 +139,33 @@ func (p *peer) drop(ctx context.Context, kind requestKind, keys keySet) error {
 	defer p.cache.mu.Unlock()
 	if err != nil {
 		if isInvalidation {
-			p.missed++
+			p.noteMissed(began)
 		}
 		p.fail(err)
 		return err
 	}
+	p.postponeCheck()
 	p.madeUp = max(p.madeUp, missed)
 	if p.madeUp == p.missed {
-		p.problem = nil
+		p.problem, p.hasReturned = nil, false
 	}
 	return nil
+}
+
+// noteMissed needs cache.mu.
+func (p *peer) noteMissed(began time.Duration) {
+	if p.missed == p.madeUp || began < p.missedFrom {
+		p.missedFrom = began
+	}
+	p.missed++
+}
+
+// missedKeys needs cache.mu.
+func (p *peer) missedKeys() keySet {
+	if p.hasReturned {
+		return allKeys()
+	}
+	return p.cache.invalidations.recent.since(p.missedFrom, p.cache.now())
 }
 
 func (p *peer) sendKeys(ctx context.Context, kind requestKind, keys keySet) error {

@@ -21,12 +21,14 @@ import (
 )
 
 // A simulation has four nodes with uneven links, loss, slow loads and restarts. a and b invalidate, and
-// know all nodes. c and d get random member lists. With staleOnError, a third of the loads fail.
+// know all nodes. c and d get random member lists. In a quarter of the runs, d is in no list.
+// With staleOnError, a third of the loads fail.
 type simulation struct {
 	*sim.World
 	interceptors transport.Interceptors
 	staleOnError time.Duration
 	names        []string
+	members      []string
 	nodes        [4]atomic.Pointer[cache.Cache]
 	keys         [2]struct{ version, invalidated atomic.Uint64 }
 	oldReads     atomic.Int64
@@ -60,7 +62,7 @@ func (s *simulation) load(_ context.Context, key string) ([]byte, error) {
 func (s *simulation) start(t *sim.Transport) {
 	c, err := cache.Start(cache.Config{
 		Load: s.load, TTL: s.ttl(), StaleOnError: s.staleOnError, LoadTimeout: time.Second,
-		Transport: transport.Intercept(t, s.interceptors), Members: s.names,
+		Transport: transport.Intercept(t, s.interceptors), Members: s.members,
 	})
 	assert.NoError(s.T(), err)
 	if old := s.nodes[slices.Index(s.names, t.Local())].Swap(c); old != nil {
@@ -113,7 +115,10 @@ func (s *simulation) disturb(random *rand.Rand) {
 		pause(random, 2*time.Second)
 		s.Heal()
 	default:
-		list := slices.DeleteFunc(slices.Clone(s.names), func(other string) bool { return other != name && random.IntN(3) == 0 })
+		list := slices.DeleteFunc(slices.Clone(s.members), func(other string) bool { return other != name && random.IntN(3) == 0 })
+		if len(list) == 0 {
+			list = s.members
+		}
 		assert.NoError(s.T(), s.nodes[2+random.IntN(2)].Load().SetMembers(list))
 	}
 }
@@ -121,6 +126,10 @@ func (s *simulation) disturb(random *rand.Rand) {
 // simulate returns how many reads got a value from before a successful Invalidate.
 func simulate(t *testing.T, seed uint64, interceptors transport.Interceptors) int64 {
 	s := &simulation{interceptors: interceptors, names: []string{"a", "b", "c", "d"}}
+	s.members = s.names
+	if seed%4 == 2 {
+		s.members = s.names[:3]
+	}
 	if seed%3 == 0 {
 		s.staleOnError = time.Minute
 	}

@@ -20,6 +20,7 @@ type Stats struct {
 	Loading int   // calls of Load that have not returned
 
 	// Unreachable has the members that this node does not ask at present, each with the reason.
+	// A silent member appears within 2.5 times PeerTimeout, also on an idle node.
 	Unreachable map[string]string
 }
 

@@ -3,12 +3,16 @@
 //
 // A new key enters a small queue. If it is read there, it moves on to the main queue. Otherwise only
 // its hash is remembered, so that it enters the main queue if it returns soon. A key at the end of
-// the main queue gets another round for each read, up to maxReads.
+// the main queue gets another round for each read, up to maxReads. Before any of this, the keys
+// that have expired make room.
 package s3fifo
 
 import (
+	"container/heap"
 	"hash/maphash"
+	"math"
 	"sync/atomic"
+	"time"
 )
 
 const maxReads = 3
@@ -20,7 +24,7 @@ type Store[V any] struct {
 	limit int64
 
 	small, main queue[V]
-	count       int
+	byExpiry    expiryHeap[V]
 	evictions   uint64
 }
 
@@ -28,17 +32,21 @@ type node[V any] struct {
 	hash     uint64
 	key      string
 	inBucket atomic.Pointer[node[V]] // the next node of the same bucket
-	reads    atomic.Int32
-	inMain   bool
 	value    V
+	reads    atomic.Int32
 
-	size         int64
+	// The small types keep a node of package cache at 128 bytes.
+	heapIndex    uint32
+	size         uint32
+	inMain       bool
 	older, newer *node[V]
 }
 
-// New returns an empty Store that holds at most limit bytes.
-func New[V any](limit int64) *Store[V] {
+// New returns an empty Store that holds at most limit bytes. expiresAt returns the time from which
+// a value is evicted before all others, on the clock that Put gets. Get still returns such a value.
+func New[V any](limit int64, expiresAt func(*V) time.Duration) *Store[V] {
 	s := &Store[V]{seed: maphash.MakeSeed(), limit: limit}
+	s.byExpiry.expiresAt = expiresAt
 	s.Clear()
 	return s
 }
@@ -68,9 +76,9 @@ func (s *Store[V]) find(key string) *node[V] {
 	return s.table.Load().find(maphash.String(s.seed, key), key)
 }
 
-// Put replaces the value of a key. If size exceeds the limit, it only deletes the old value.
-func (s *Store[V]) Put(key string, value V, size int64) {
-	n := &node[V]{hash: maphash.String(s.seed, key), key: key, value: value, size: size}
+// Put replaces the value of a key. If size exceeds the limit or 4 GiB, it only deletes the old value.
+func (s *Store[V]) Put(key string, value V, size int64, now time.Duration) {
+	n := &node[V]{hash: maphash.String(s.seed, key), key: key, value: value, size: uint32(size)}
 	t := s.table.Load()
 	n.inMain = t.wasEvicted(n.hash)
 	if old := t.find(n.hash, key); old != nil {
@@ -78,21 +86,34 @@ func (s *Store[V]) Put(key string, value V, size int64) {
 		n.reads.Store(old.reads.Load())
 		s.remove(old)
 	}
-	if size > s.limit {
+	if size > min(s.limit, math.MaxUint32) {
 		return
 	}
 	for s.Bytes()+size > s.limit {
-		s.evictOrMove()
+		s.evictOrMove(now)
 	}
 	t.add(n)
 	s.queueOf(n).push(n)
-	s.count++
-	if s.count > len(t.buckets)/2 {
+	heap.Push(&s.byExpiry, n)
+	if s.Len() > len(t.buckets)/2 {
 		s.table.Store(t.grow())
 	}
 }
 
-func (s *Store[V]) evictOrMove() {
+// ExpiryChanged must follow a change of what expiresAt returns for the value of a key.
+func (s *Store[V]) ExpiryChanged(key string) {
+	if n := s.find(key); n != nil {
+		heap.Fix(&s.byExpiry, int(n.heapIndex))
+	}
+}
+
+func (s *Store[V]) evictOrMove(now time.Duration) {
+	if n := s.byExpiry.nodes[0]; now >= s.byExpiry.expiresAt(&n.value) {
+		s.table.Load().rememberEvicted(n.hash)
+		s.remove(n)
+		s.evictions++
+		return
+	}
 	q := &s.main
 	if s.small.bytes > s.limit/10 || q.oldest == nil {
 		q = &s.small
@@ -122,7 +143,7 @@ func (s *Store[V]) Delete(key string) {
 func (s *Store[V]) remove(n *node[V]) {
 	s.table.Load().remove(n)
 	s.queueOf(n).remove(n)
-	s.count--
+	heap.Remove(&s.byExpiry, int(n.heapIndex))
 }
 
 func (s *Store[V]) queueOf(n *node[V]) *queue[V] {
@@ -135,11 +156,11 @@ func (s *Store[V]) queueOf(n *node[V]) *queue[V] {
 // Clear removes all keys.
 func (s *Store[V]) Clear() {
 	s.table.Store(newTable[V](16))
-	s.small, s.main, s.count = queue[V]{}, queue[V]{}, 0
+	s.small, s.main, s.byExpiry.nodes = queue[V]{}, queue[V]{}, nil
 }
 
 // Len returns the number of keys.
-func (s *Store[V]) Len() int { return s.count }
+func (s *Store[V]) Len() int { return s.byExpiry.Len() }
 
 // Bytes returns the sum of their sizes.
 func (s *Store[V]) Bytes() int64 { return s.small.bytes + s.main.bytes }
@@ -161,7 +182,7 @@ func (q *queue[V]) push(n *node[V]) {
 		q.newest.newer = n
 	}
 	q.newest = n
-	q.bytes += n.size
+	q.bytes += int64(n.size)
 }
 
 func (q *queue[V]) remove(n *node[V]) {
@@ -176,5 +197,5 @@ func (q *queue[V]) remove(n *node[V]) {
 		n.newer.older = n.older
 	}
 	n.older, n.newer = nil, nil
-	q.bytes -= n.size
+	q.bytes -= int64(n.size)
 }

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -13,9 +14,27 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
+func never[V any](*V) time.Duration { return 1 }
+
+func TestExpiredKeysGoFirstWhereverTheyAre(t *testing.T) {
+	s := New(100, func(expiresAt *time.Duration) time.Duration { return *expiresAt })
+	for i, expiresAt := range rand.New(rand.NewPCG(1, 1)).Perm(100) {
+		s.Put(strconv.Itoa(expiresAt), time.Duration(expiresAt), 1, 0)
+		if i%2 == 0 {
+			s.Get(strconv.Itoa(expiresAt))
+		}
+	}
+	*s.Peek("0") = time.Hour
+	s.ExpiryChanged("0")
+	s.Put("new", time.Hour, 50, 50)
+	for i := range 100 {
+		require.Equal(t, i == 0 || i > 50, s.Peek(strconv.Itoa(i)) != nil, i)
+	}
+}
+
 func TestOnlyTheLatestValueIsReturned(t *testing.T) {
 	const limit, keys = 1000, 200
-	s, sizes := New[int64](limit), map[string]int64{}
+	s, sizes := New(limit, never[int64]), map[string]int64{}
 	random := rand.New(rand.NewPCG(1, 1))
 	for range 50 {
 		for range 300 {
@@ -26,7 +45,7 @@ func TestOnlyTheLatestValueIsReturned(t *testing.T) {
 				delete(sizes, key)
 			case 1, 2:
 				sizes[key] = 1 + random.Int64N(2<<random.IntN(10))
-				s.Put(key, sizes[key], sizes[key])
+				s.Put(key, sizes[key], sizes[key], 0)
 				require.Equal(t, sizes[key] <= limit, s.Peek(key) != nil)
 			default:
 				s.Get(key)
@@ -45,9 +64,9 @@ func TestOnlyTheLatestValueIsReturned(t *testing.T) {
 }
 
 func TestScanKeepsPopularKeys(t *testing.T) {
-	s := New[int](100)
+	s := New(100, never[int])
 	for i := range 5000 {
-		s.Put(strconv.Itoa(i), i, 1)
+		s.Put(strconv.Itoa(i), i, 1, 0)
 		if i < 80 {
 			s.Get(strconv.Itoa(i))
 		}
@@ -58,7 +77,7 @@ func TestScanKeepsPopularKeys(t *testing.T) {
 }
 
 func TestReadsDuringChanges(t *testing.T) {
-	s := New[int](500)
+	s := New(500, never[int])
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		for i := range 20_000 {
@@ -71,7 +90,7 @@ func TestReadsDuringChanges(t *testing.T) {
 		if i%2000 == 0 {
 			s.Clear()
 		}
-		s.Put(strconv.Itoa(i%1000), i%1000, 1)
+		s.Put(strconv.Itoa(i%1000), i%1000, 1, 0)
 	}
 	reader.Wait()
 }

@@ -1,0 +1,69 @@
+package cache
+
+import (
+	"sort"
+	"strings"
+	"time"
+)
+
+// recentKeys remembers what this node has invalidated, for the peers that may have missed it.
+// Cache.mu guards it. Times are those of Cache.now.
+type recentKeys struct {
+	lifetime time.Duration // after that long, no node has a value from before an invalidation
+	keys     []recentKey   // the oldest first
+	bytes    int
+	// completeFrom is the time from which keys lists every invalidation. It is 0 until this node
+	// invalidates all keys, or more than fit.
+	completeFrom time.Duration
+}
+
+type recentKey struct {
+	key string
+	at  time.Duration
+}
+
+const (
+	maxRecentBytes    = 1 << 20
+	recentKeyOverhead = 32
+)
+
+func (r *recentKeys) add(keys keySet, now time.Duration) {
+	if keys.all {
+		r.keys, r.bytes, r.completeFrom = nil, 0, now+1
+	}
+	for _, key := range keys.list {
+		r.keys = append(r.keys, recentKey{strings.Clone(key), now})
+		r.bytes += len(key) + recentKeyOverhead
+		for r.bytes > maxRecentBytes {
+			r.forgetOldest()
+		}
+	}
+}
+
+func (r *recentKeys) forgetOldest() {
+	oldest := r.keys[0]
+	r.keys[0] = recentKey{}
+	r.keys = r.keys[1:]
+	r.bytes -= len(oldest.key) + recentKeyOverhead
+	r.completeFrom = max(r.completeFrom, oldest.at+1)
+}
+
+// since returns the keys that a peer must drop if it has missed the invalidations from a time on.
+func (r *recentKeys) since(from, now time.Duration) keySet {
+	from = max(from, now-r.lifetime)
+	if from < r.completeFrom {
+		return allKeys()
+	}
+	first := sort.Search(len(r.keys), func(i int) bool { return r.keys[i].at >= from })
+	var list []string
+	for _, k := range r.keys[first:] {
+		list = append(list, k.key)
+	}
+	return keySet{list: list}
+}
+
+// isEmpty reports whether no invalidation of this node can still matter to a peer.
+func (r *recentKeys) isEmpty(now time.Duration) bool {
+	from := max(0, now-r.lifetime)
+	return from >= r.completeFrom && (len(r.keys) == 0 || r.keys[len(r.keys)-1].at < from)
+}
