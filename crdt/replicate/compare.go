@@ -75,11 +75,16 @@ func (s *Store[S]) hashRanges(ctx context.Context, ranges []nameRange) ([]uint64
 }
 
 // compacted returns compacted copies of the values of a range, sorted by name.
-func (s *Store[S]) compacted(r nameRange) iter.Seq[value] {
+func (s *Store[S]) compacted(r nameRange) iter.Seq[value] { return s.compactEach(s.within(r)) }
+
+func (s *Store[S]) within(r nameRange) []*value {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.table.within(r)
+}
+
+func (s *Store[S]) compactEach(values []*value) iter.Seq[value] {
 	return func(yield func(value) bool) {
-		s.mu.Lock()
-		values := s.table.within(r)
-		s.mu.Unlock()
 		for _, inTable := range values {
 			s.mu.Lock()
 			v := *inTable
@@ -92,12 +97,11 @@ func (s *Store[S]) compacted(r nameRange) iter.Seq[value] {
 }
 
 func (s *Store[S]) copyRange(ctx context.Context, with *session, r nameRange) error {
+	ours := s.within(r) // once, because each call after a copy rebuilds the sorted list of all names
 	for {
 		var hashes []uint64
-		for v := range s.compacted(r) {
-			if hashes = append(hashes, v.hash); len(hashes) == maxList {
-				break
-			}
+		for v := range s.compactEach(ours[:min(len(ours), maxList)]) {
+			hashes = append(hashes, v.hash)
 		}
 		found, err := s.ask(ctx, with, request{kind: askValues, names: r, hashes: hashes})
 		if err != nil {
@@ -110,6 +114,9 @@ func (s *Store[S]) copyRange(ctx context.Context, with *session, r nameRange) er
 			s.acceptValue(with, copied)
 			r.after = copied.name
 		}
+		s.mu.Lock()
+		ours = ours[countThrough(ours, r.after):]
+		s.mu.Unlock()
 		if err := s.flush(ctx); err != nil || !found.more || len(found.records) == 0 {
 			return err
 		}

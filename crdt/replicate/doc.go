@@ -12,7 +12,8 @@
 //	err = carts.View(ctx, "ann", func(s *crdt.ORSet[string]) { n = s.Len() })
 //
 // A [Store] holds values of one type. It suits up to about 50 nodes, each of which has all values
-// in memory. The examples show feature flags and presence, with peers from package gossip.
+// in memory. The example of [Store.SetPeers] takes the peers from package gossip, for a service of
+// one or many replicas. The other examples show feature flags, presence and counters.
 //
 // # Guarantees
 //
@@ -31,9 +32,13 @@
 //   - Delete wins against the updates of nodes that have not heard of it. So call Ready before the
 //     first update.
 //   - Deleted names count toward Config.MaxValues for ever. Put short-lived keys into a crdt.ORMap.
-//   - Without a Storage, a node has a new replica name after each start, which adds about 20 bytes
-//     to every value that it changes. With one, that happens only if it makes its first update
-//     before all peers have answered.
+//   - Without a Storage, a node has a new replica name after each start. With one, that happens only
+//     if it makes its first update before all peers have answered. Each replica name stays in every
+//     counter, set and map that it has changed, and takes the length of the node's name and about
+//     12 bytes there. After 1,000 starts of pods with names of 25 bytes, a counter has 37 KB.
+//   - There are two ways to limit that growth. Give the nodes fixed names and a Storage. Or use one
+//     value for each period, such as "views/2026-12", and delete the old ones. In any case, each
+//     node keeps a cursor of up to 40 bytes for each replica name.
 //   - Set Config.Restored if the Storage comes from a backup.
 //   - Do not call Prune or Compact on a value, because peers bring back what they remove.
 //   - Nodes trust each other. The transport must allow messages of 128 KiB.

@@ -1,10 +1,12 @@
 package replicate_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
@@ -51,7 +53,64 @@ func Example() {
 	// values: 1 behind a peer: false
 }
 
-// Feature flags: any node sets a flag, and the latest write wins. The peers come from gossip.
+// startStore returns a Store that is ready, and whose peers follow gossip until the Store or the
+// cluster is closed. It works for the only replica of a service, and for one of many.
+func startStore[S crdt.State[S]](ctx context.Context, newValue func(string) S, config replicate.Config, cluster *gossip.Cluster) *replicate.Store[S] {
+	check(cluster.Ready(ctx))
+	config.Peers = []string{config.Transport.Local()} // this node may be the only one
+	store := must(replicate.Start(newValue, config))
+	check(store.SetPeers(namesOf(slices.Collect(cluster.Members()))))
+	go func() {
+		for members := range cluster.Views(ctx, "") {
+			if store.SetPeers(namesOf(members)) != nil {
+				return
+			}
+		}
+	}()
+	check(store.Ready(ctx))
+	return store
+}
+
+func namesOf(members []gossip.Member) (names []string) {
+	for _, member := range members {
+		names = append(names, member.Name)
+	}
+	return names
+}
+
+// The peers follow gossip. The first replica is ready alone, and the second one once it has the data.
+func ExampleStore_SetPeers() {
+	ctx, network := context.Background(), mem.NewNetwork()
+	for _, name := range []string{"a", "b"} {
+		t := must(network.Join(name))
+		defer t.Close()
+		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a"}}))
+		defer cluster.Close()
+
+		check(cluster.Ready(ctx))
+		// With its own name in Peers, the node is ready without peers if gossip lists no other.
+		starts := must(replicate.Start(crdt.NewGCounter, replicate.Config{Transport: t, Service: "starts", Peers: []string{name}}))
+		defer starts.Close()
+		check(starts.SetPeers(namesOf(slices.Collect(cluster.Members()))))
+		go func() {
+			for members := range cluster.Views(ctx, "") {
+				if starts.SetPeers(namesOf(members)) != nil {
+					return
+				}
+			}
+		}()
+		check(starts.Ready(ctx))
+
+		check(starts.Update(ctx, "all", func(n *crdt.GCounter) { n.Add(1) }))
+		check(starts.View(ctx, "all", func(n *crdt.GCounter) { fmt.Println(name, "is start", n.Value()) }))
+	}
+	// Output:
+	// a is start 1
+	// b is start 2
+}
+
+// Feature flags: any node sets a flag, and the latest write wins. startStore does what the example
+// of SetPeers shows.
 func Example_featureFlags() {
 	type Rollout struct {
 		Percent int
@@ -63,81 +122,85 @@ func Example_featureFlags() {
 	for _, name := range []string{"a", "b"} {
 		t := must(network.Join(name))
 		defer t.Close()
-		flags := must(replicate.Start(crdt.NewLWWRegister[Rollout], replicate.Config{Transport: t, Service: "flags"}))
-		defer flags.Close()
 		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a"}}))
 		defer cluster.Close()
-		go func() {
-			for range cluster.Events(ctx) {
-				var names []string
-				for member := range cluster.Members() {
-					names = append(names, member.Name)
-				}
-				if flags.SetPeers(names) != nil {
-					return
-				}
-			}
-		}()
+		flags := startStore(ctx, crdt.NewLWWRegister[Rollout], replicate.Config{Transport: t, Service: "flags"}, cluster)
+		defer flags.Close()
+		if errors.Is(flags.View(ctx, "new-checkout", func(flag) {}), replicate.ErrNotFound) {
+			fmt.Println(name, "sets the default")
+			check(flags.Update(ctx, "new-checkout", func(f flag) {
+				f.Set(clock.Now(), Rollout{Percent: 10, Regions: []string{"eu"}})
+			}))
+		}
 		nodes[name] = flags
 	}
 
-	check(nodes["a"].Ready(ctx))
-	check(nodes["a"].Update(ctx, "new-checkout", func(f flag) {
-		f.Set(clock.Now(), Rollout{Percent: 10, Regions: []string{"eu"}})
-	}))
-	for name := range nodes["b"].Changes(ctx) {
-		err := nodes["b"].View(ctx, name, func(f flag) {
-			rollout, _ := f.Get()
-			fmt.Println(name, rollout)
-		})
+	var shown Rollout
+	for name := range nodes["b"].Changes(ctx) { // may name a value again that has not changed
+		var rollout Rollout
+		err := nodes["b"].View(ctx, name, func(f flag) { rollout, _ = f.Get() })
 		if errors.Is(err, replicate.ErrNotFound) {
 			fmt.Println(name, "was deleted")
 			break
 		}
 		check(err)
-		check(nodes["a"].Delete(ctx, name))
+		if rollout.Percent != shown.Percent {
+			shown = rollout
+			fmt.Println(name, rollout)
+			check(nodes["a"].Delete(ctx, name))
+		}
 	}
 	// Output:
+	// a sets the default
 	// new-checkout {10 [eu]}
 	// new-checkout was deleted
 }
 
-// Presence: each node has a set of its users, which is shown while gossip lists the node. Nothing is
-// deleted when a node fails, so its users are back after a false alarm.
+type users = *crdt.ORSet[string]
+
+// A sweeper deletes the users of nodes that gossip has not listed for a day.
+type sweeper struct{ goneSince map[string]time.Time }
+
+func (s *sweeper) sweep(ctx context.Context, presence *replicate.Store[users], members []string, now time.Time) {
+	goneSince := map[string]time.Time{}
+	for node := range presence.Names() {
+		if slices.Contains(members, node) {
+			continue
+		}
+		since := cmp.Or(s.goneSince[node], now)
+		if now.Sub(since) < 24*time.Hour {
+			goneSince[node] = since
+		} else {
+			check(presence.Delete(ctx, node))
+		}
+	}
+	s.goneSince = goneSince
+}
+
+// Presence: each node has a set of its users, which is shown while gossip lists the node. A node
+// deletes its set before it leaves. The set of a failed node stays for a day, so its users are back
+// after a false alarm. startStore does what the example of SetPeers shows.
 func Example_presence() {
-	type users = *crdt.ORSet[string]
 	ctx, network := context.Background(), mem.NewNetwork()
 	nodes, clusters := map[string]*replicate.Store[users]{}, map[string]*gossip.Cluster{}
-	for _, name := range []string{"a", "b"} {
-		t := must(network.Join(name))
+	for _, n := range []struct{ name, user string }{{"a", "ann"}, {"b", "ben"}} {
+		t := must(network.Join(n.name))
 		defer t.Close()
-		presence := must(replicate.Start(crdt.NewORSet[string], replicate.Config{Transport: t, Service: "presence"}))
-		defer presence.Close()
 		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a"}}))
 		defer cluster.Close()
-		go func() {
-			for range cluster.Events(ctx) {
-				var names []string
-				for member := range cluster.Members() {
-					names = append(names, member.Name)
-				}
-				if presence.SetPeers(names) != nil {
-					return
-				}
-			}
-		}()
-		nodes[name], clusters[name] = presence, cluster
+		presence := startStore(ctx, crdt.NewORSet[string], replicate.Config{Transport: t, Service: "presence"}, cluster)
+		defer presence.Close()
+		check(presence.Delete(ctx, n.name)) // the users from before a restart
+		check(presence.Update(ctx, n.name, func(s users) { s.Add(n.user) }))
+		nodes[n.name], clusters[n.name] = presence, cluster
 	}
-	for name, user := range map[string]string{"a": "ann", "b": "ben"} {
-		check(nodes[name].Ready(ctx))
-		check(nodes[name].Delete(ctx, name)) // the users from before a restart
-		check(nodes[name].Update(ctx, name, func(s users) { s.Add(user) }))
-		check(nodes[name].Wait(ctx, 1))
-	}
+	check(nodes["b"].Update(ctx, "crashed", func(s users) { s.Add("cem") })) // stands for a failed node
+	check(nodes["b"].Wait(ctx, 1))
 
+	members := func() []string { return namesOf(slices.Collect(clusters["a"].Members())) }
 	online := func() (all []string) {
-		for member := range clusters["a"].Members() {
-			err := nodes["a"].View(ctx, member.Name, func(s users) { all = slices.AppendSeq(all, s.All()) })
+		for _, member := range members() {
+			err := nodes["a"].View(ctx, member, func(s users) { all = slices.AppendSeq(all, s.All()) })
 			if !errors.Is(err, replicate.ErrNotFound) {
 				check(err)
 			}
@@ -146,14 +209,41 @@ func Example_presence() {
 		return all
 	}
 	fmt.Println(online())
+
+	check(nodes["b"].Delete(ctx, "b"))
+	check(nodes["b"].Wait(ctx, 1))
 	check(clusters["b"].Leave(ctx))
-	for range clusters["a"].Events(ctx) {
-		if len(online()) == 1 {
-			break
-		}
-	}
 	fmt.Println(online())
+
+	var old sweeper // each node runs one, once an hour
+	old.sweep(ctx, nodes["a"], members(), time.Now())
+	old.sweep(ctx, nodes["a"], members(), time.Now().Add(24*time.Hour))
+	fmt.Println("stored:", slices.Collect(nodes["a"].Names()))
 	// Output:
 	// [ann ben]
 	// [ann]
+	// stored: [a]
+}
+
+// A counter grows with each new node name. So count each month in a value of its own, and delete the
+// old months.
+func Example_countersByMonth() {
+	ctx, t := context.Background(), must(mem.NewNetwork().Join("a"))
+	defer t.Close()
+	views := must(replicate.Start(crdt.NewGCounter, replicate.Config{Transport: t, Service: "views", Peers: []string{"a"}}))
+	defer views.Close()
+	check(views.Ready(ctx))
+
+	nameOf := func(month time.Time) string { return month.Format("views/2006-01") }
+	for month := range 12 {
+		now := time.Date(2026, time.Month(1+month), 1, 0, 0, 0, 0, time.UTC)
+		check(views.Update(ctx, nameOf(now), func(n *crdt.GCounter) { n.Add(1) }))
+		for name := range views.Names() {
+			if name < nameOf(now.AddDate(0, -1, 0)) {
+				check(views.Delete(ctx, name))
+			}
+		}
+	}
+	fmt.Println(slices.Collect(views.Names()))
+	// Output: [views/2026-11 views/2026-12]
 }

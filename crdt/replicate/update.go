@@ -133,7 +133,7 @@ func (s *Store[S]) View(ctx context.Context, name string, read func(value S)) er
 // the Storage.
 //
 // If another node has deleted the name and used it again, and this node has not heard of that
-// deletion, the new value stays.
+// deletion, the new value survives one call of Delete on this node, but not two.
 func (s *Store[S]) Delete(ctx context.Context, name string) error {
 	if err := checkName(name); err != nil {
 		return err

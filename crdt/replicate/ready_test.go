@@ -1,0 +1,108 @@
+package replicate_test
+
+import (
+	"flag"
+	"fmt"
+	"runtime"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+func (c sets) setPeers(names ...string) {
+	for _, name := range names {
+		c.NoError(c.nodes[name].SetPeers(names))
+	}
+}
+
+func TestReadinessFromAnIncompleteListIsNotKept(t *testing.T) {
+	for _, test := range []struct {
+		apart     time.Duration
+		hasUpdate bool
+	}{{200 * time.Millisecond, false}, {time.Minute, false}, {time.Second, true}} {
+		runSets(t, func(c sets) {
+			c.config.Peers = nil
+			c.start("a", "b", "c")
+			c.add("a", "cart", "milk")
+			if test.hasUpdate {
+				c.add("b", "other", "tea")
+			}
+			c.setPeers("b", "c")
+			c.sleep(test.apart)
+			c.Link("c", "a").Set(sim.Faults{Delay: sim.Constant(300 * time.Millisecond)})
+			c.Link("b", "a").Set(sim.Faults{Delay: sim.Constant(300 * time.Millisecond)})
+			c.setPeers("a", "b", "c")
+			c.NoError(c.nodes["c"].Ready(c.within(time.Minute)))
+			c.Equal([]string{"milk"}, c.elements("c", "cart"))
+		})
+	}
+}
+
+func TestNewClusterWaitsOnceForItsListToSettle(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.Peers = nil
+		c.start("a", "b", "c")
+		c.setPeers("a", "b")
+		c.ErrorContains(c.nodes["a"].Ready(c.within(4*time.Second)), "no peer has data")
+		c.NoError(c.nodes["a"].Ready(c.within(2100 * time.Millisecond)))
+		c.setPeers("a", "b", "c")
+		c.NoError(c.nodes["a"].Ready(c.within(100 * time.Millisecond)))
+		c.setPeers("a")
+		c.True(c.nodes["a"].Status().Ready)
+	})
+}
+
+func TestNodeThatStartsAloneWaitsForThePeersThatItGets(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.Peers = []string{"a"}
+		c.start("a")
+		c.NoError(c.Join("b").Close())
+		c.NoError(c.nodes["a"].SetPeers([]string{"a", "b"}))
+		c.ErrorContains(c.nodes["a"].Ready(c.within(time.Minute)), `calling "b"`)
+		c.setPeers("a")
+		c.True(c.nodes["a"].Status().Ready)
+	})
+}
+
+func TestCostOfAReplicaName(t *testing.T) {
+	runCluster(t, sim.Config{}, crdt.NewGCounter, func(c *cluster[*crdt.GCounter]) {
+		const name = "shop-web-7d4b9c8f6d-x2k9p"
+		c.config.Peers = []string{name}
+		c.start(name)
+		c.NoError(c.nodes[name].Update(c.ctx, "n", increment))
+		empty := len(must(crdt.NewGCounter("").MarshalBinary()))
+		c.InDelta(len(name)+12, len(c.encodings(name)["n"])-empty, 1)
+	})
+}
+
+var copiedValues = flag.Int("values", 0, "compare the first copy of this many values with that of 2,000")
+
+func TestFirstCopyCostsTheSameForEachValue(t *testing.T) {
+	// Long names make many batches out of few values. The sorted list of names is what must not be
+	// rebuilt for each batch.
+	bytesForEach := func(values int) (allocated float64) {
+		runCluster(t, sim.Config{}, crdt.NewGCounter, func(c *cluster[*crdt.GCounter]) {
+			c.config.Peers, c.config.HistoryBytes = []string{"a"}, 1<<10
+			c.start("a")
+			for i := range values {
+				check(c.nodes["a"].Update(c.ctx, fmt.Sprintf("%0250d", i), increment))
+			}
+			c.Wait()
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			c.start("b")
+			c.NoError(c.nodes["b"].Ready(c.ctx))
+			runtime.ReadMemStats(&after)
+			c.Equal(values, c.nodes["b"].Stats().Values)
+			allocated = float64(after.TotalAlloc-before.TotalAlloc) / float64(values)
+		})
+		return allocated
+	}
+	few, many := bytesForEach(2000), bytesForEach(max(*copiedValues, 20_000))
+	t.Logf("bytes allocated for each value: %.0f with few, %.0f with many", few, many)
+	require.Less(t, many, 1.1*few)
+}

@@ -1,0 +1,162 @@
+package replicate_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/crdt/replicate"
+	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// A service has pods without disks and with ever new names, wired to gossip as in the examples. It
+// begins with one pod. In each rollout several pods start at once, and then the old ones leave.
+type service struct {
+	*sim.World
+	*require.Assertions
+	ctx     context.Context
+	random  *rand.Rand
+	pods    []*pod
+	started int
+}
+
+type pod struct {
+	name    string
+	cluster *gossip.Cluster
+	store   *replicate.Store[*crdt.GCounter]
+}
+
+func (p *pod) close() {
+	p.store.Close()
+	p.cluster.Close()
+}
+
+func TestServiceOnGossipIsReadyOnlyWithItsData(t *testing.T) {
+	sim.Seeds(t, 8, func(t *testing.T, seed uint64) {
+		sim.Run(t, sim.Config{Seed: seed, Uneven: &sim.Uneven{MaxDelay: 100 * time.Millisecond}}, func(w *sim.World) {
+			s := &service{World: w, Assertions: require.New(w.T()), ctx: w.T().Context(), random: w.Rand("test")}
+			defer func() {
+				for _, p := range s.pods {
+					p.close()
+				}
+			}()
+			s.startPods(1)
+			if seed%2 == 0 {
+				time.Sleep(10 * time.Second)
+			}
+			s.NoError(s.pods[0].store.Update(s.ctx, "first", increment))
+			if seed%3 == 0 {
+				s.failToScaleOut()
+			}
+			for round := range 3 {
+				s.rollOut(round)
+			}
+		})
+	})
+}
+
+func (s *service) newName() string {
+	s.started++
+	return fmt.Sprintf("shop-7d4b9c8f6d-%05d", s.started)
+}
+
+// startPods gives each new pod the names of all pods as seeds, as a DNS name would.
+func (s *service) startPods(n int) {
+	var seeds []string
+	for _, p := range s.pods {
+		seeds = append(seeds, p.name)
+	}
+	mustHaveData := len(seeds) > 0
+	var transports []*sim.Transport
+	for range n {
+		seeds = append(seeds, s.newName())
+		transports = append(transports, s.Join(seeds[len(seeds)-1]))
+	}
+	var starts sync.WaitGroup
+	for _, t := range transports {
+		p := &pod{name: t.Local(), cluster: must(gossip.Start(gossip.Config{Transport: t, Seeds: seeds}))}
+		s.pods = append(s.pods, p)
+		starts.Go(func() {
+			p.store = startStore(s.ctx, crdt.NewGCounter, replicate.Config{Transport: t, Service: "test", HistoryBytes: 1 << 10}, p.cluster)
+			if mustHaveData {
+				assert.NoError(s.T(), p.store.View(s.ctx, "first", func(*crdt.GCounter) {}), "%s is ready", p.name)
+			}
+		})
+	}
+	starts.Wait()
+}
+
+// failToScaleOut adds a member that never starts its Store, and then crashes or leaves.
+func (s *service) failToScaleOut() {
+	first, name := s.pods[0], s.newName()
+	cluster := must(gossip.Start(gossip.Config{Transport: s.Join(name), Seeds: []string{first.name}}))
+	defer cluster.Close()
+	time.Sleep(5 * time.Second)
+	peers := first.store.Status().Peers
+	s.Len(peers, 1)
+	s.ErrorContains(peers[0].Err, name)
+	if s.Elapsed() > 10*time.Second && s.random.IntN(2) == 0 {
+		s.Crash(name)
+	} else {
+		s.NoError(cluster.Leave(s.ctx))
+	}
+	time.Sleep(10 * time.Second)
+	s.True(first.store.Status().Ready)
+}
+
+func (s *service) rollOut(round int) {
+	old, period := slices.Clone(s.pods), fmt.Sprint("period/", round)
+	var background sync.WaitGroup
+	defer background.Wait()
+	for _, p := range old {
+		stall := time.Duration(s.random.Int64N(int64(1500 * time.Millisecond)))
+		s.Pause(p.name)
+		background.Go(func() {
+			time.Sleep(stall)
+			s.Resume(p.name)
+		})
+		background.Go(func() {
+			for range 20 {
+				assert.NoError(s.T(), p.store.Update(s.ctx, period, increment))
+				time.Sleep(150 * time.Millisecond)
+			}
+		})
+	}
+	s.startPods(1 + s.random.IntN(3))
+	background.Wait()
+	time.Sleep(10 * time.Second)
+	s.NoError(old[0].store.Delete(s.ctx, fmt.Sprint("period/", round-1)))
+	for _, p := range old {
+		s.NoError(p.store.Wait(s.ctx, 1))
+		time.Sleep(time.Second)
+		s.NoError(p.cluster.Leave(s.ctx))
+		p.close()
+		s.Crash(p.name)
+		s.pods = s.pods[1:]
+	}
+	time.Sleep(10 * time.Second)
+	for _, p := range s.pods {
+		s.checkPod(p, period, uint64(20*len(old)))
+	}
+}
+
+// checkPod checks that a pod has all data, and that its size does not depend on the earlier rollouts.
+func (s *service) checkPod(p *pod, period string, want uint64) {
+	s.True(p.store.Status().Ready, p.name)
+	size := 0
+	for name := range p.store.Names() {
+		s.NoError(p.store.View(s.ctx, name, func(n *crdt.GCounter) { size += len(must(n.MarshalBinary())) }))
+	}
+	s.LessOrEqual(size, 4*(len(p.name)+16))
+	s.LessOrEqual(p.store.Stats().HistoryBytes, 1<<10)
+	s.NoError(p.store.View(s.ctx, period, func(n *crdt.GCounter) { s.Equal(want, n.Value(), p.name) }))
+}
