@@ -140,7 +140,7 @@ const method = `To measure all sections again, or some of them:
 
 The values are medians, and the best one of a row is **bold**. On another machine the values differ, but the ratios within a table are similar.
 
-Two comparisons are modules of their own: [pbft with CometBFT](pbft/README.md), and [crdt/replicate with dskit](replicate/README.md).
+Two comparisons are modules of their own: [pbft with CometBFT](pbft/README.md), and [crdt/replicate with dskit](replicate/README.md). The [hit rates of cache with a real TTL](cache/README.md) have a page of their own.
 `
 
 // origin says where the figures of a section come from.
