@@ -9,13 +9,12 @@ import (
 	"github.com/parley-go/parley/internal/httpwrap"
 )
 
-// Do picks a backend, calls f with it, and reports the result to the Balancer. If the error of f
-// shows that the call was not sent, Do calls f with the next backend, until it has tried each once.
-// That is the case if f could not connect, or if a guard such as an open breaker has refused the call.
-// Do does not repeat calls that may have been sent: package retry does.
+// Do picks a backend, calls f with it, and reports the result to the Balancer. If the guard of one
+// backend refuses the call, such as an open breaker, Do goes on with the next backend. It returns the
+// refusal only if all backends have refused.
 //
-// The function f should make one call. If it has already had an effect when a later call cannot
-// connect, it must hide that error, for example with the verb %v of fmt.Errorf.
+// Do does not repeat calls that have failed: package retry does. That includes the error of a failed
+// connection, because f may have made another call before.
 //
 // The error is that of f, or ErrNoBackends. [Pick.Done] says which errors count as
 // failures. Do uses ctx to tell whether the caller has cancelled the call.
@@ -31,10 +30,10 @@ func Do[T any](ctx context.Context, b *Balancer, r Request, f func(ctx context.C
 			return zero, err
 		}
 		result, err := callBackend(ctx, &pick, f)
-		if !isRefusal(ctx, err) {
+		if !callerror.IsRejected(err) || !isRefusal(ctx, err) {
 			return result, b.allowFailover(r, err)
 		}
-		refusal = refusalToReturn(refusal, err)
+		refusal = err
 		r.refusedBy(pick.backend)
 	}
 }
@@ -64,15 +63,6 @@ func isRefusal(ctx context.Context, err error) bool {
 	}
 	_, invalid := callerror.Find[*httpwrap.RequestError](err)
 	return !invalid
-}
-
-// refusalToReturn chooses the error for the case that all backends refuse. It prefers a failed
-// connection to the refusal of a guard, because package retry tries again only after the former.
-func refusalToReturn(earlier, latest error) error {
-	if earlier != nil && !callerror.IsRejected(earlier) && callerror.IsRejected(latest) {
-		return earlier
-	}
-	return latest
 }
 
 // allowFailover tells package retry that an invalid certificate is not the final result, if there

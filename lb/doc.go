@@ -49,8 +49,9 @@
 //     [AvoidTried] and [Tried] send each attempt to a different backend. For requests that are
 //     not idempotent, such as payments, the backends then need a shared retry.Store. Otherwise
 //     a request can be carried out twice.
-//   - A call that cannot connect goes to the next backend. So does a call that your own side refuses,
-//     such as an open circuit breaker. Neither refused nor cancelled calls count as failures.
+//   - Calls that your own side refuses, such as an open circuit breaker or a rate limit, go to
+//     the next backend. With [RoundTripper], so do requests that cannot connect. Neither refused
+//     nor cancelled calls count as failures.
 //     docs/resilience.md shows the layers of a call in the right order.
 //   - A backend that answers 429 is not ejected. LatencyAware, PowerOfTwo and LeastConnections
 //     send it few calls. The other policies keep their shares and keys.

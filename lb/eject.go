@@ -33,7 +33,7 @@ func (e *ejection) begin(c *EjectionConfig, now int64) {
 }
 
 // beginBeyondShare ejects the backend although MaxShare is reached. The time does not grow, because
-// the remaining backends may be overloaded, and a call that cannot connect only goes to the next one.
+// the remaining backends may be overloaded, and a call that cannot connect is safe to repeat.
 func (e *ejection) beginBeyondShare(c *EjectionConfig, now int64) {
 	e.until = now + int64(c.For)
 	e.total++

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptrace"
 	"sync/atomic"
 
 	"github.com/parley-go/parley/internal/callerror"
@@ -26,7 +27,8 @@ import (
 //
 // If next cannot connect to a backend, or a guard in next such as an open breaker refuses the request,
 // the request goes to the next backend. That is safe with every method, because nothing was sent. The
-// RoundTripper returns such an error only after it has tried each backend once.
+// RoundTripper returns such an error only after it has tried each backend once. As for every
+// http.RoundTripper, next must make a single HTTP transaction, so it must not follow redirects.
 //
 // Status 500 and above counts as a failure of the backend, except 501 and 505. A backend that answers
 // 429 is not ejected, but LatencyAware, LeastConnections and PowerOfTwo send it fewer calls. A
@@ -111,6 +113,15 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 }
 
+// refusalToReturn chooses the error for the case that all backends refuse. It prefers a failed
+// connection to the refusal of a guard, because package retry tries again only after the former.
+func refusalToReturn(earlier, latest error) error {
+	if earlier != nil && !callerror.IsRejected(earlier) && callerror.IsRejected(latest) {
+		return earlier
+	}
+	return latest
+}
+
 // send sends a request to the picked backend. The pick ends with the body of the response.
 func (t *roundTripper) send(ctx context.Context, req *http.Request, pick *Pick) (resp *http.Response, err error) {
 	returned := false
@@ -128,7 +139,7 @@ func (t *roundTripper) send(ctx context.Context, req *http.Request, pick *Pick) 
 	if t.UsesProxy(req) {
 		req.Host = url.Host // net/http asks the proxy for this host
 	}
-	resp, err = t.Send(req)
+	resp, err = t.sendAndTrace(req)
 	returned = true
 	if err != nil {
 		pick.end(ctx, err)
@@ -137,6 +148,24 @@ func (t *roundTripper) send(ctx context.Context, req *http.Request, pick *Pick) 
 	pick.Answered()
 	endWithBody(ctx, req.Method, resp, pick)
 	return resp, nil
+}
+
+// sendAndTrace sends a request. If a connection breaks, http.Transport sends a request with an
+// idempotency key again, and returns only the error of the second dial. sendAndTrace marks that error
+// as sent, because another backend may not know the key.
+func (t *roundTripper) sendAndTrace(req *http.Request) (*http.Response, error) {
+	_, hasKey := req.Header["Idempotency-Key"]
+	_, hasOtherKey := req.Header["X-Idempotency-Key"]
+	if !hasKey && !hasOtherKey {
+		return t.Send(req)
+	}
+	var written atomic.Bool
+	trace := &httptrace.ClientTrace{WroteHeaders: func() { written.Store(true) }}
+	resp, err := t.Send(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
+	if written.Load() && callerror.SafeToRepeat(err) && !callerror.IsRejected(err) {
+		err = callerror.WithNotSent(err, false)
+	}
+	return resp, err
 }
 
 // endWithBody ends the pick when the body of the response ends.

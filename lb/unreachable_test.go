@@ -5,7 +5,10 @@ import (
 	"errors"
 	"io"
 	"net"
+	"net/http"
+	"net/http/httptest"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,14 +20,81 @@ import (
 
 var errNoRoute = &net.OpError{Op: "dial", Err: errors.New("no route to host")}
 
-// callWithErrors makes one call, for which the named backends return an error. It returns the backends
-// that were tried.
+// A failingTransport returns the error of a backend, if it has one.
+type failingTransport struct {
+	errs  map[string]error
+	tried []string
+}
+
+func (f *failingTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	f.tried = append(f.tried, req.URL.Host)
+	if err := f.errs[req.URL.Host]; err != nil {
+		return nil, err
+	}
+	return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+}
+
+// callWithErrors sends one request, for which the named backends return an error. It returns the
+// backends that were tried.
 func callWithErrors(t *testing.T, b *lb.Balancer, errs map[string]error) (tried []string, err error) {
-	err = lb.Run(t.Context(), b, lb.Request{}, func(_ context.Context, backend lb.Backend) error {
-		tried = append(tried, backend.Name)
-		return errs[backend.Name]
-	})
-	return tried, err
+	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://service.test/", nil)
+	require.NoError(t, err)
+	next := &failingTransport{errs: errs}
+	resp, err := lb.RoundTripper(b, next).RoundTrip(req)
+	if err == nil {
+		err = resp.Body.Close()
+	}
+	return next.tried, err
+}
+
+// The function may have had an effect before a later dial failed.
+func TestDoEjectsUnreachableBackendsButRunsItsFunctionOnce(t *testing.T) {
+	b := newBalancer(t, lb.Config{Policy: lb.RoundRobin{}, Now: newClock().now}, backends(5)...)
+	down := map[string]error{"b0": errNoRoute, "b1": errNoRoute, "b2": errNoRoute}
+	for i := range 100 {
+		var tried []string
+		err := lb.Run(t.Context(), b, lb.Request{}, func(_ context.Context, backend lb.Backend) error {
+			tried = append(tried, backend.Name)
+			return down[backend.Name]
+		})
+		require.Len(t, tried, 1)
+		require.Equal(t, down[tried[0]], err)
+		if i >= 50 {
+			require.NoError(t, err)
+		}
+	}
+}
+
+// The backend stops while it handles the second request. http.Transport then dials again by itself.
+func TestRequestWithAKeyStaysWithTheBackendThatHasReceivedIt(t *testing.T) {
+	var runs atomic.Int64
+	var stopping *httptest.Server
+	stopping = httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		if runs.Add(1) == 2 {
+			_ = stopping.Listener.Close()
+			panic(http.ErrAbortHandler)
+		}
+	}))
+	defer stopping.Close()
+	backup := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { runs.Add(1) }))
+	defer backup.Close()
+	b := newBalancer(t, lb.Config{},
+		lb.Backend{Name: stopping.Listener.Addr().String()}, lb.Backend{Name: backup.Listener.Addr().String(), Priority: 1})
+	client := &http.Client{Transport: lb.RoundTripper(b, backup.Client().Transport)}
+	pay := func(key string) error {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://service.test/", nil)
+		require.NoError(t, err)
+		req.Header.Set("Idempotency-Key", key)
+		resp, err := client.Do(req)
+		if err != nil {
+			return err
+		}
+		return resp.Body.Close()
+	}
+	require.NoError(t, pay("first"))
+	require.Error(t, pay("second"))
+	require.EqualValues(t, 2, runs.Load())
+	require.NoError(t, pay("third"), "a request that was not sent goes to the backup")
 }
 
 func TestUnreachableBackendsAreEjectedBeyondMaxShare(t *testing.T) {
