@@ -20,9 +20,9 @@ type Limit struct {
 	// are the same limit for a Limiter, but not for a Window.
 	//
 	// A number without a unit means nanoseconds, also in JSON. If Events is above 1, the constructors
-	// refuse the periods that look like seconds: the multiples of 60 up to 86,400 that are no whole
-	// microseconds, and those from 2 to 999 that are below Events. They cannot recognize other such
-	// mistakes, so use LimitText in files.
+	// refuse the periods that look like seconds: 3,600, 86,400, and those from 2 to 999 that are
+	// multiples of 60 or below Events. They cannot recognize other such mistakes, so use LimitText
+	// in files.
 	Period time.Duration
 }
 
@@ -89,16 +89,18 @@ func (l Limit) check(name string) error {
 	return nil
 }
 
-// periodLacksUnit reports whether Period is a number of seconds that was read as nanoseconds. It is
-// false for the short periods that programs use on purpose: Per(1, time.Second/rate), whole
-// microseconds, and 1 ns.
+// periodLacksUnit reports whether Period is a number of seconds that was read as nanoseconds. It
+// knows only a few numbers from 1 µs on, because programs compute such periods from a rate, as in
+// Per(n, n*time.Second/rate).
 func (l Limit) periodLacksUnit() bool {
-	const minute, day = 60, 24 * 60 * 60
-	if l.Events == 1 || l.Period%time.Microsecond == 0 {
+	const minute, hour, day = 60, 60 * 60, 24 * 60 * 60
+	switch {
+	case l.Events == 1:
 		return false
+	case configtext.LacksUnit(l.Period):
+		return l.Period%minute == 0 || int64(l.Events) > int64(l.Period)
 	}
-	wholeMinutes := l.Period%minute == 0 && l.Period <= day
-	return wholeMinutes || configtext.LacksUnit(l.Period) && int64(l.Events) > int64(l.Period)
+	return l.Period == hour || l.Period == day
 }
 
 // eventsIn returns how many events the limit allows in d, rounded down.

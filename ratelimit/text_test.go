@@ -155,6 +155,7 @@ func TestPeriodWithoutAUnitIsRefused(t *testing.T) {
 	for _, limit := range []ratelimit.Limit{
 		ratelimit.Per(1, time.Second/11574), ratelimit.Per(1, 60*time.Nanosecond), ratelimit.Per(3, 100*time.Nanosecond),
 		ratelimit.Per(1000, time.Nanosecond), ratelimit.Per(100, 60*time.Microsecond), ratelimit.Per(100, time.Second/3000),
+		ratelimit.Per(1500, 1500*time.Second/1_250_000_000), ratelimit.Per(3, 3*time.Second/80_000),
 	} {
 		_, err := ratelimit.New(limit, 1)
 		require.NoError(t, err)
