@@ -82,6 +82,9 @@ func (c *clientConn) execute(args [][]byte, moreFollow bool) error {
 		if err := c.executePipeline(); err != nil {
 			return err
 		}
+		if shared != nil {
+			shared = p.prepare(p.client.ctx, args) // a time to live must not begin before that round
+		}
 	}
 	if shared != nil {
 		p.waiting = append(p.waiting, shared)

@@ -1,15 +1,19 @@
 package main
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/semaphore"
 )
 
 func encodeCommand(words ...string) string {
@@ -85,6 +89,51 @@ func TestPipelinedCommandsShareEntriesAndKeepTheirOrder(t *testing.T) {
 		require.Equal(t, fmt.Sprint(":", i+1), client.readLine())
 	}
 	require.Less(t, node.Status().Last-before, uint64(20))
+}
+
+// A slowStore needs a second for each round.
+type slowStore struct{ store }
+
+func (s slowStore) Get(ctx context.Context, keys ...[]byte) ([]*item, error) {
+	defer time.Sleep(time.Second)
+	return s.store.Get(ctx, keys...)
+}
+
+func (s slowStore) Update(ctx context.Context, updates ...update) ([]result, error) {
+	defer time.Sleep(time.Second)
+	return s.store.Update(ctx, updates...)
+}
+
+func TestPipelinedCommandTakesItsTimeAfterThePreviousRound(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newServer(defaultServerConfig())
+		defer s.cancel()
+		s.commands = newMemoryCommands()
+		s.commands.store = slowStore{s.commands.store}
+		near, far := net.Pipe()
+		go s.serveClient(&connection{Conn: far}, &client{ctx: s.ctx})
+		c := &rawClient{near, t, bufio.NewReader(near)}
+		c.send("GET other\r\nSET lock me PX 1500\r\nPTTL lock\r\n")
+		for _, want := range []string{"$-1", "+OK", ":500"} {
+			require.Equal(t, want, c.readLine())
+		}
+	})
+}
+
+func TestShortRepliesCountWithTheirPlaceInTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const room, sliceHeader = 24_000, 24
+		near, far := net.Pipe()
+		defer near.Close()
+		w := &replyWriter{conn: far, timeout: time.Second, room: semaphore.NewWeighted(room)}
+		for queued := 0; ; queued++ {
+			if _, err := w.Write([]byte(":1\r\n")); err != nil {
+				break
+			}
+			require.Less(t, queued, room/sliceHeader)
+		}
+		require.True(t, w.room.TryAcquire(room), "the replies have not given their room back")
+	})
 }
 
 func TestKeysOfACommandRunSideBySideAndEqualOnesInOrder(t *testing.T) {

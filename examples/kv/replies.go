@@ -41,7 +41,7 @@ func (w *replyWriter) Write(p []byte) (int, error) {
 			return len(p) - len(rest), err
 		}
 	}
-	if w.room.TryAcquire(int64(len(rest))) {
+	if w.room.TryAcquire(roomFor(rest)) {
 		w.enqueue(bytes.Clone(rest))
 		return len(p), nil
 	}
@@ -50,6 +50,12 @@ func (w *replyWriter) Write(p []byte) (int, error) {
 		rest, err = w.send(rest, w.timeout)
 	}
 	return len(p) - len(rest), err
+}
+
+// roomFor returns the bytes of memory that a reply needs in a queue.
+func roomFor(reply []byte) int64 {
+	const overhead = 64
+	return int64(len(reply)) + overhead
 }
 
 // wait returns when the queue is empty.
@@ -90,7 +96,7 @@ func (w *replyWriter) sendQueue(first []byte) {
 		if err != nil {
 			_ = w.conn.Close()
 		}
-		w.room.Release(int64(len(p)))
+		w.room.Release(roomFor(p))
 		p, more = w.dequeue(err)
 	}
 }
