@@ -3,6 +3,7 @@ package quorum_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"runtime"
@@ -17,6 +18,7 @@ import (
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/ring"
 	"github.com/parley-go/parley/transport/sim"
+	"github.com/parley-go/parley/vclock"
 )
 
 // onSimulatedCluster calls f with the store of node a, when a, b and c are ready.
@@ -135,5 +137,33 @@ func TestAKeyDoesNotKeepTheStringThatItIsAPartOf(t *testing.T) {
 			}
 		}
 		runtime.KeepAlive(session)
+	})
+}
+
+// Without b, the write of node a also stays in a hint.
+func TestAKeyOfSiblingsDoesNotKeepTheStringThatItIsAPartOf(t *testing.T) {
+	sim.Run(t, sim.Config{Seed: 1}, func(w *sim.World) {
+		t, ctx := w.T(), w.T().Context()
+		r, err := ring.New(ring.Config{}, ring.Node{Name: "a"}, ring.Node{Name: "b"})
+		require.NoError(t, err)
+		start := func(name string) *quorum.Siblings {
+			s, err := quorum.StartSiblings(quorum.Config{Transport: w.Join(name), Ring: r, N: 2, Storage: quorum.NewMemory()})
+			require.NoError(t, err)
+			return s
+		}
+		a, b := start("a"), start("b")
+		defer a.Close()
+		require.NoError(t, errors.Join(a.Ready(ctx), b.Ready(ctx), b.Close()))
+
+		request := strings.Repeat("key", 100_000)
+		kept := weak.Make(unsafe.StringData(request))
+		require.NoError(t, a.Put(ctx, request[:10], nil, vclock.Clock{}))
+		_, seen, err := a.Get(ctx, request[:10])
+		require.NoError(t, err)
+		require.NoError(t, a.Delete(ctx, request[:10], seen))
+		time.Sleep(10 * time.Second) // until the calls to b have ended
+		require.EqualValues(t, 1, a.Stats().Hints)
+		runtime.GC()
+		require.Nil(t, kept.Value())
 	})
 }
