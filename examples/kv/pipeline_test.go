@@ -17,11 +17,12 @@ import (
 )
 
 func encodeCommand(words ...string) string {
-	command := fmt.Sprintf("*%d\r\n", len(words))
+	var command strings.Builder
+	fmt.Fprintf(&command, "*%d\r\n", len(words))
 	for _, word := range words {
-		command += fmt.Sprintf("$%d\r\n%s\r\n", len(word), word)
+		fmt.Fprintf(&command, "$%d\r\n%s\r\n", len(word), word)
 	}
-	return command
+	return command.String()
 }
 
 // The pipeline has more bytes in each direction than the sockets hold.
