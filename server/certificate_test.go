@@ -8,6 +8,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/transport/sim"
 	"github.com/parley-go/parley/transport/tcp"
 )
 
@@ -39,12 +40,14 @@ func (s *site) restartWithTLS() {
 }
 
 func TestLeaderWithAnInvalidCertificateHandsOver(t *testing.T) {
-	simulate(t, 1, []string{"a", "b", "c"}, nil, func(_ *testing.T, s *site) {
-		s.restartWithTLS()
-		s.SetClock("a", twoYears)
-		s.crash("c")
-		s.start("c")
-		s.requireReady("c") // although it cannot connect to a
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
+		simulate(t, seed, []string{"a", "b", "c"}, nil, func(_ *testing.T, s *site) {
+			s.restartWithTLS()
+			s.SetClock("a", twoYears)
+			s.crash("c")
+			s.start("c")
+			s.requireReady("c") // although it cannot connect to a
+		})
 	})
 }
 
