@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/parley-go/parley/internal/disk"
 	wallclock "github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/raft/internal/peer"
@@ -149,6 +150,8 @@ func (c healthCheck) problem(r peer.Report, unheard bool) (text string, lasting 
 		return r.Reason, r.Flags&peer.ReportStalled != 0
 	case r.Flags&peer.ReportNoLeader != 0:
 		return "the node knows no leader", false
+	case disk.IsFull(r.FreeSpace, r.TotalSpace): // the node stops when a save fails
+		return "the disk of the node has no space left", true
 	case unheard:
 		return fmt.Sprintf("the leader gets no replies from the node; the node must be able to reach %q", c.leader), false
 	case r.Saved < c.index:

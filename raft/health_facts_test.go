@@ -114,6 +114,27 @@ func TestHealthDoesNotWaitForDiskSpaceThatHangs(t *testing.T) {
 	})
 }
 
+func TestCanStopDoesNotCountOnAFullDisk(t *testing.T) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t, nodes := w.T(), map[string]*raft.Node{}
+		for _, name := range abc {
+			machine := w.Join(name)
+			log := must(wal.Open("/data", wal.Config{Machine: machine}))
+			defer log.Close()
+			nodes[name] = must(raft.Start(raft.Config{Transport: machine, Storage: log, StateMachine: &recorder{}, Voters: abc}))
+			defer nodes[name].Close()
+		}
+		time.Sleep(10 * time.Second)
+		w.SetDisk("c", sim.DiskFaults{Full: true})
+		health := must(nodes["a"].Health(t.Context()))
+		require.ErrorContains(t, health.CanStop("a"), `"c": the disk of the node has no space left`)
+		require.NoError(t, health.CanStop("c"))
+
+		w.SetDisk("c", sim.DiskFaults{})
+		require.NoError(t, must(nodes["a"].Health(t.Context())).CanStop("a"))
+	})
+}
+
 // A transportWithoutAddresses answers calls, but cannot send messages of its own.
 type transportWithoutAddresses struct{ transport.Transport }
 

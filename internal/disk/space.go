@@ -1,7 +1,25 @@
 package disk
 
+import "errors"
+
 // Space is the size of a file system in bytes.
 type Space struct {
 	Free  int64 // what a process without privileges can still use
 	Total int64
 }
+
+// SpaceUnder returns the free and the total bytes of the disk under a storage. The error is
+// errors.ErrUnsupported if the storage has no method DiskSpace.
+func SpaceUnder(storage any) (free, total uint64, err error) {
+	s, ok := storage.(interface {
+		DiskSpace() (free, total uint64, err error)
+	})
+	if !ok {
+		return 0, 0, errors.ErrUnsupported
+	}
+	return s.DiskSpace()
+}
+
+// IsFull reports whether a disk has so little space that the next write may fail. total is 0 if the
+// space is unknown.
+func IsFull(free, total uint64) bool { return total > 0 && free < 1<<20 }
