@@ -8,8 +8,10 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"time"
 
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/jsonerror"
 	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/quorum/internal/placement"
@@ -53,8 +55,8 @@ type Status struct {
 	Epoch       Epoch        // the latest one that the node knows
 	Changing    bool         // keys are still moving to the owners of Epoch
 	Peers       []PeerStatus // the other members, sorted by name
-	// Err says that the Storage fails, stalls or has damaged records, that it is from another
-	// cluster than those of the other members, or that the clock of the node is wrong ([ErrClock]).
+	// Err says that the Storage fails, stalls, is full or has damaged records, that it is from
+	// another cluster than those of the other members, or that the clock of the node is wrong ([ErrClock]).
 	// Otherwise it is nil. Alert on it.
 	Err error
 
@@ -119,12 +121,20 @@ func (n *node) Status() Status {
 	return status
 }
 
+// DiskSpace returns the free and the total bytes of the disk under the Storage. The error is
+// errors.ErrUnsupported if the Storage cannot tell.
+func (n *node) DiskSpace() (free, total uint64, err error) { return disk.SpaceUnder(n.config.Storage) }
+
 func (n *node) storageError() error {
 	if err := n.state.saveError(); err != nil {
 		return err
 	}
 	if err := n.records.writeErr.Load(); err != nil {
 		return *err
+	}
+	free, total, err := n.DiskSpace()
+	if err == nil && disk.IsFull(free, total) {
+		return fmt.Errorf("quorum: the disk is full: %w", syscall.ENOSPC)
 	}
 	if d := max(n.records.longestUpdate(), n.state.savingFor()); d > n.config.Timeout {
 		return fmt.Errorf("quorum: a call of the storage has not returned for %v", d.Round(time.Millisecond))

@@ -82,6 +82,10 @@ type Entry struct {
 // A Storage gets records with Expires only if it has this further method, and it returns true:
 //
 //	KeepsExpires() bool
+//
+// A Storage may also have this method, which [Store.DiskSpace] calls:
+//
+//	DiskSpace() (free, total uint64, err error)
 type Storage interface {
 	// Get returns the record of key, or a zero Record if there is none. The caller
 	// does not modify the Value.

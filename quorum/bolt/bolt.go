@@ -12,6 +12,7 @@ import (
 
 	"go.etcd.io/bbolt"
 
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/validate"
 	"github.com/parley-go/parley/quorum"
 )
@@ -125,6 +126,13 @@ func (s *Storage) Put(key string, r quorum.Record) error {
 
 // KeepsExpires reports true; see [quorum.Storage].
 func (s *Storage) KeepsExpires() bool { return true }
+
+// DiskSpace returns the free and the total bytes of the disk with the file. The error is
+// errors.ErrUnsupported if the operating system does not tell.
+func (s *Storage) DiskSpace() (free, total uint64, err error) {
+	space, err := disk.SpaceOf(s.path)
+	return uint64(space.Free), uint64(space.Total), err
+}
 
 // Delete removes the record of key, if there is one.
 func (s *Storage) Delete(key string) error { return s.write(write{bucket: recordsBucket, key: key}) }

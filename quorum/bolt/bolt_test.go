@@ -60,6 +60,16 @@ func requireEntries(t *testing.T, s *Storage, want []quorum.Entry) {
 	require.Equal(t, want, entries)
 }
 
+func TestDiskSpace(t *testing.T) {
+	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
+		t.Skip("this system may not tell")
+	}
+	free, total, err := open(t, newPath(t)).DiskSpace()
+	require.NoError(t, err)
+	require.Positive(t, free)
+	require.GreaterOrEqual(t, total, free)
+}
+
 func TestTheFileAndItsBackupHaveAllChanges(t *testing.T) {
 	s := open(t, newPath(t))
 	state, err := s.LoadState()

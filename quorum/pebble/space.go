@@ -18,6 +18,13 @@ const (
 	minFreeForTombstones = 40 << 20
 )
 
+// DiskSpace returns the bytes that values may still take, and the total bytes of the disk. The first
+// number is 64 MiB below the free space, because writes must leave that much to Pebble.
+func (s *Storage) DiskSpace() (free, total uint64, err error) {
+	usage, err := s.files.GetDiskUsage(s.dir)
+	return usage.AvailBytes - min(usage.AvailBytes, minFreeForValues), usage.TotalBytes, err
+}
+
 // checkFreeSpace returns an error if the disk has fewer free bytes than needed.
 func checkFreeSpace(files vfs.FS, dir string, needed uint64) error {
 	usage, err := files.GetDiskUsage(dir)

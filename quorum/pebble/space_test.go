@@ -21,7 +21,7 @@ type reportingDisk struct {
 }
 
 func (d reportingDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{AvailBytes: d.free.Load()}, nil
+	return vfs.DiskUsage{AvailBytes: d.free.Load(), TotalBytes: 1 << 30}, nil
 }
 
 func TestTombstonesMayUseAPartOfTheReserve(t *testing.T) {
@@ -36,6 +36,19 @@ func TestTombstonesMayUseAPartOfTheReserve(t *testing.T) {
 	disk.free.Store(30 << 20)
 	require.ErrorContains(t, s.Put("other", tombstone), "the disk is full: it has 30 MiB free, and needs 40")
 	require.NoError(t, s.Delete("k"))
+}
+
+func TestDiskSpaceLeavesOutTheReserve(t *testing.T) {
+	disk := reportingDisk{vfs.NewMem(), new(atomic.Uint64)}
+	disk.free.Store(1 << 30)
+	s := openIn(t, disk)
+	for onDisk, want := range map[uint64]uint64{100 << 20: 36 << 20, 50 << 20: 0} {
+		disk.free.Store(onDisk)
+		free, total, err := s.DiskSpace()
+		require.NoError(t, err)
+		require.Equal(t, want, free)
+		require.EqualValues(t, 1<<30, total)
+	}
 }
 
 func TestOpenRefusesADiskWithoutRoomForItsLog(t *testing.T) {
