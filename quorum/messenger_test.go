@@ -2,8 +2,10 @@ package quorum_test
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -48,5 +50,40 @@ func TestNodesFallBackToFormat2(t *testing.T) {
 		c.wait(3 * time.Second)
 		c.requireCart("d", key(19))
 		require.Equal(t, c.nodes["b"].Status().Cluster, c.nodes["d"].Status().Cluster)
+	})
+}
+
+// A withoutClocks is a Transport whose peers do not know the request for their clocks while old is set.
+type withoutClocks struct {
+	transport.Transport
+	old, fellBack *atomic.Bool
+}
+
+func (w withoutClocks) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
+	const getClock, unknown = 16, 100
+	if request[0] == 2 {
+		w.fellBack.Store(true)
+	}
+	if w.old.Load() && request[1] == getClock {
+		request = slices.Clone(request)
+		request[1] = unknown
+	}
+	return w.Transport.Call(ctx, to, service, request)
+}
+
+func TestClockOfAPeerThatRefusesTheRequestIsUnknown(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var old, fellBack atomic.Bool
+		c := newCluster(t, quorum.Config{RepairInterval: time.Second}, abc...)
+		c.wrap = func(tr transport.Transport) transport.Transport { return withoutClocks{tr, &old, &fellBack} }
+		c.startAll(abc...)
+		for _, refuses := range []bool{false, true, false} { // a rollback, and the next upgrade
+			old.Store(refuses)
+			time.Sleep(10 * time.Second)
+			peer := c.stores["a"].Status().Peers[0]
+			require.True(t, peer.Reachable)
+			require.Equal(t, !refuses, peer.ClockKnown)
+		}
+		require.False(t, fellBack.Load(), "the refusal is no sign of release 2")
 	})
 }

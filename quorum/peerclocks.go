@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/parley-go/parley/internal/codec"
 	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/quorum/internal/parallel"
+	"github.com/parley-go/parley/transport"
 )
 
 // clockInterval is the shortest time between two readings of the clock of a peer.
@@ -56,7 +58,7 @@ func (c *peerClocks) measure(ctx context.Context) error {
 		if err == nil {
 			r.answered = time.Now()
 			c.readings[peer] = r
-		} else if c.readings[peer].answered.IsZero() {
+		} else if c.readings[peer].answered.IsZero() || errors.As(err, new(*transport.RemoteError)) { // it may have been rolled back
 			c.readings[peer] = clockReading{asked: r.asked}
 		}
 		return nil
