@@ -56,11 +56,17 @@ func (t *topic) describe() Topic {
 	}
 	first, end := t.messages.Bounds()
 	described := Topic{Name: t.name, First: Offset(first), Next: Offset(end), Bytes: t.messages.Size(), Damage: t.messages.Damage()}
+	failure := t.messages.Failure()
 	for _, g := range t.allGroups() {
 		described.Groups = append(described.Groups, g.name)
 		if g.failure != nil {
-			described.Damage = g.failure.Error()
+			failure = g.failure
+		} else {
+			failure = cmp.Or(failure, g.journal.Failure(), g.letters.Failure())
 		}
+	}
+	if failure != nil {
+		described.Damage = failure.Error()
 	}
 	return described
 }
