@@ -133,6 +133,7 @@ func TestQueryThatPanicsIsAnError(t *testing.T) {
 		c.start(c.names...) // the query is in their logs
 		c.propose(1, "x")
 		c.Contains(c.nodes["a"].Status().Warning, "index out of range")
+		c.Contains(c.nodes["a"].Status().QueryPanic, "index out of range")
 		c.pass(35 * time.Second)
 		c.Empty(c.nodes["a"].Status().Warning)
 	})

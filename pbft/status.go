@@ -24,6 +24,8 @@ type Status struct {
 	// that are silent or whose messages are rejected (see also Node.Peers), and a recent panic in
 	// Query. It clears by itself.
 	Warning string
+	// QueryPanic is the part of Warning about a panic in Query.
+	QueryPanic string
 }
 
 // Stats are the counters of a node since Start.
@@ -46,7 +48,8 @@ func (n *Node) Status() Status {
 	s.Waiting = n.pool.count()
 	problem, warning := n.describePeers()
 	s.Problem = cmp.Or(n.watch.problem(n.config.Timeout), joinProblems(problem, s.Problem))
-	s.Warning = joinProblems(warning, textOf(n.queryPanic.within(noticeTimeouts*n.config.Timeout)))
+	s.QueryPanic = textOf(n.queryPanic.within(noticeTimeouts * n.config.Timeout))
+	s.Warning = joinProblems(warning, s.QueryPanic)
 	if err := context.Cause(n.ctx); err != nil {
 		s.Ready, s.Problem = false, err.Error()
 	}
