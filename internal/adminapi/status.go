@@ -105,6 +105,7 @@ type Quorum struct {
 	Damaged  int            `json:"damaged"`
 	Healed   uint64         `json:"healed"`
 	Members  []QuorumMember `json:"members"`
+	Disk     *Disk          `json:"disk,omitempty"` // of this node; missing if unknown
 }
 
 // A QuorumMember is a member of the latest epoch, or one that is leaving.
@@ -171,6 +172,7 @@ type Lease struct {
 type Queue struct {
 	Name   string  `json:"name"`
 	Topics []Topic `json:"topics"`
+	Disk   *Disk   `json:"disk,omitempty"` // only for a log on this node
 }
 
 // Topic describes a topic. It has the messages from First up to Next, without Next.

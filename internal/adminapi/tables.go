@@ -121,6 +121,14 @@ func raftGroupsTable(groups []Raft) Table {
 	return t
 }
 
+// freeSpace returns a further sentence for a summary. It is empty if d is nil.
+func freeSpace(d *Disk) string {
+	if d == nil {
+		return ""
+	}
+	return " This node has " + Bytes(d.FreeBytes) + " of free space."
+}
+
 func (q Quorum) table() Table {
 	t := NewTable("Quorum store", q.Name, "Node", "Zone", "State", "#Keys", "#Copied")
 	t.Summary = fmt.Sprintf("Epoch %d of cluster %s.", q.Epoch, Printable(q.Cluster))
@@ -130,6 +138,7 @@ func (q Quorum) table() Table {
 	if q.Changing {
 		t.Summary = "Keys are moving. " + t.Summary
 	}
+	t.Summary += freeSpace(q.Disk)
 	for _, m := range q.Members {
 		status, copied := state("ready", Good), Cell{}
 		switch {
@@ -206,7 +215,7 @@ func (q Queue) table(now time.Time) Table {
 			t.Add(name(topic.Name), name(g.Name), number(g.Consumers), number(g.Unsettled()), oldest, dead, Cell{}).Action = redeliver
 		}
 	}
-	t.Summary = fmt.Sprintf("%s with %s, %s.", Count(len(q.Topics), "topic"), Count(messages, "message"), Bytes(bytes))
+	t.Summary = fmt.Sprintf("%s with %s, %s.", Count(len(q.Topics), "topic"), Count(messages, "message"), Bytes(bytes)) + freeSpace(q.Disk)
 	return t
 }
 

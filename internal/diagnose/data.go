@@ -33,7 +33,7 @@ func Replicated(s replicate.Status) (problems []Problem) {
 	}
 	if s.Err != nil {
 		p := Problem{Kind: StorageFailed, Text: "the store does not save its values", Advice: "see its log, and check its disk"}
-		problems = append(diskProblems("", 0, 0, s.Err), p.withError(s.Err))
+		problems = append(diskProblems("", Space{}, s.Err), p.withError(s.Err))
 	} else if !s.Ready {
 		problems = append(problems, Problem{Kind: NotReady, Text: "this node has not caught up with a peer yet", dependsOn: failures.silent})
 	}
@@ -56,8 +56,8 @@ func PBFT(s pbft.Status, peers []pbft.PeerStatus) []Problem {
 		}
 	}
 	problems := failures.all()
-	if s.Warning != "" && len(problems) == 0 { // otherwise it repeats the peers
-		problems = append(problems, Problem{Kind: MemberUnhealthy, Text: s.Warning})
+	if s.QueryPanic != "" {
+		problems = append(problems, Problem{Kind: MemberUnhealthy, Text: s.QueryPanic})
 	}
 	if s.Problem == "" && s.Ready {
 		return problems

@@ -16,6 +16,7 @@ import (
 
 	"github.com/parley-go/parley/gossip"
 	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/tcp"
 )
@@ -77,6 +78,20 @@ func TestAProblemIsNotFoldedUnderWhatDoesNotExplainIt(t *testing.T) {
 		in("members", Gossip(gossip.Status{Joined: true, DiscoverErr: dns, Failed: []string{"b"}}, true))))
 }
 
+func TestTheDiskOfThisNodeIsNotFoldedUnderThatOfAnother(t *testing.T) {
+	full := Space{Total: 1 << 30}
+	lines := shown(in("state", diskProblems("c", full, nil)), in("jobs", Disk(full)))
+	require.Contains(t, lines[1], "error jobs: the disk has no space left")
+}
+
+func TestAPanicInAQueryIsShownBesideASilentPeer(t *testing.T) {
+	status := pbft.Status{Ready: true, QueryPanic: "Query has panicked"}
+	require.Equal(t, []string{
+		"warning ledger: b does not answer: start it, or repair the network",
+		"warning ledger: Query has panicked",
+	}, shown(in("ledger", PBFT(status, []pbft.PeerStatus{{Name: "b", Silent: "no route"}}))))
+}
+
 func TestTheSentenceHasTheOriginalErrorAndTheDetailsHaveTheChain(t *testing.T) {
 	err := fmt.Errorf("%w: saving: %w", raft.ErrFailed, &fs.PathError{Op: "write", Path: "/data/1.log", Err: syscall.ENOSPC})
 	problems := Raft(RaftFacts{Status: raft.Status{Node: "a", Failure: err}})
@@ -90,17 +105,17 @@ func TestTheSentenceHasTheOriginalErrorAndTheDetailsHaveTheChain(t *testing.T) {
 	explained := fmt.Errorf("%w: entry 5 has a wrong checksum", fs.ErrInvalid)
 	require.Equal(t, explained.Error(), originalText(fmt.Errorf("wal: %w", explained)))
 	sameText := errors.New(syscall.ENOSPC.Error())
-	require.Empty(t, diskProblems("a", 0, 0, sameText), "a text decides nothing")
+	require.Empty(t, diskProblems("a", Space{}, sameText), "a text decides nothing")
 }
 
 func TestLimitsOfFreeSpace(t *testing.T) {
 	const mib, gib = 1 << 20, 1 << 30
 	for total, limit := range map[uint64]uint64{100 * mib: 50 * mib, gib: 256 * mib, 20 * gib: gib, 1000 * gib: 5 * gib} {
-		require.Empty(t, diskProblems("a", limit, total, nil))
-		require.Equal(t, DiskLow, diskProblems("a", limit-1, total, nil)[0].Kind)
-		require.Equal(t, DiskFull, diskProblems("a", mib-1, total, nil)[0].Kind)
+		require.Empty(t, diskProblems("a", Space{limit, total}, nil))
+		require.Equal(t, DiskLow, diskProblems("a", Space{limit - 1, total}, nil)[0].Kind)
+		require.Equal(t, DiskFull, diskProblems("a", Space{mib - 1, total}, nil)[0].Kind)
 	}
-	require.Empty(t, diskProblems("a", 0, 0, nil), "the space is unknown")
+	require.Empty(t, diskProblems("a", Space{}, nil), "the space is unknown")
 }
 
 func TestTheClockThatDiffersFromMostIsWrong(t *testing.T) {

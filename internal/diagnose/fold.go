@@ -56,6 +56,9 @@ func (p *folded) followsFrom(other *folded) bool {
 	case other.Kind == NoLeader && p.needsLeader:
 		return true
 	case other.Kind == p.Kind && info.once:
+		if len(p.Nodes) == 0 && len(other.Nodes) > 0 { // p is about this node, and the other may be about any
+			return false
+		}
 		return other.Part != p.Part && containsAll(other.Nodes, p.Nodes) && containsAll(other.dependsOn, p.dependsOn)
 	}
 	return len(p.dependsOn) > 0 && slices.Contains(info.causes, other.Kind) && containsAll(other.Nodes, p.dependsOn)

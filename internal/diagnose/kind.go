@@ -9,7 +9,7 @@ import (
 // A Kind says what sort of problem it is. Scripts and alerts use these names, so they never change.
 type Kind string
 
-// The kinds. docs/admin.md explains them.
+// The kinds. docs/problems.md explains them.
 const (
 	CertificateInvalid    Kind = "certificate_invalid"
 	CertificateUnreadable Kind = "certificate_unreadable"

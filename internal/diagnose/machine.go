@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -63,32 +64,46 @@ func (f *peerFailures) all() []Problem {
 	return append(f.problems, silentMembers(f.silent, "", strings.Join(f.details, "\n")))
 }
 
-// The free space below which a disk is full, and the bounds of that below which it is almost full.
+// Space is the size of a disk in bytes. Total is 0 if it is unknown.
+type Space struct{ Free, Total uint64 }
+
+// ReadSpace returns the space of the disk of a part, if the part has the method DiskSpace.
+func ReadSpace(part any) Space {
+	free, total, err := disk.SpaceUnder(part)
+	if err != nil {
+		return Space{}
+	}
+	return Space{free, total}
+}
+
+// The bounds of the free space below which a disk is almost full.
 const (
-	fullSpace   = 1 << 20
 	minLowSpace = 256 << 20 // a log needs room for its next segments and a snapshot
 	maxLowSpace = 5 << 30
 )
 
-// IsSpaceLow reports whether so little of a disk is free that it is a problem.
-func IsSpaceLow(free, total uint64) bool {
-	return free < min(max(total/20, minLowSpace), maxLowSpace, total/2)
+// IsLow reports whether so little is free that it is a problem.
+func (s Space) IsLow() bool {
+	return s.Free < min(max(s.Total/20, minLowSpace), maxLowSpace, s.Total/2)
 }
 
+// Disk returns the problems of the disk of a part that has no members.
+func Disk(space Space) []Problem { return diskProblems("", space, nil) }
+
 // diskProblems returns the problem of a disk, if it has one. node is empty for a part that has no members.
-// total is 0 if the space is unknown, and err is the last error of a write.
-func diskProblems(node string, free, total uint64, err error) []Problem {
+// err is the last error of a write.
+func diskProblems(node string, space Space, err error) []Problem {
 	p := Problem{Advice: "enlarge the volume, or delete files of other programs"}
-	disk := "the disk"
+	subject := "the disk"
 	if node != "" {
-		disk += " of " + adminapi.Name(node)
+		subject += " of " + adminapi.Name(node)
 		p.Nodes, p.dependsOn = []string{node}, []string{node}
 	}
 	switch {
-	case total > 0 && free < fullSpace, errors.Is(err, syscall.ENOSPC):
-		p.Kind, p.Text = DiskFull, disk+" has no space left"
-	case IsSpaceLow(free, total):
-		p.Kind, p.Text = DiskLow, fmt.Sprintf("%s has only %s of free space", disk, adminapi.Bytes(free))
+	case disk.IsFull(space.Free, space.Total), errors.Is(err, syscall.ENOSPC):
+		p.Kind, p.Text = DiskFull, subject+" has no space left"
+	case space.IsLow():
+		p.Kind, p.Text = DiskLow, fmt.Sprintf("%s has only %s of free space", subject, adminapi.Bytes(space.Free))
 	default:
 		return nil
 	}

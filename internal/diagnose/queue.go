@@ -16,7 +16,8 @@ func Topics(topics []pubsub.Topic, err error) (problems []Problem) {
 	for _, t := range topics {
 		if t.Damage != "" {
 			problems = append(problems, Problem{
-				Kind: DataDamaged, Text: "topic " + t.Name + " is damaged", Advice: "stop the node, and run parley queue verify", Details: t.Damage,
+				Kind: DataDamaged, Text: "topic " + t.Name + " is damaged, or a write to it has failed", Details: t.Damage,
+				Advice: "stop the node, run parley queue verify, and start it again",
 			})
 		}
 	}

@@ -14,7 +14,8 @@ import (
 // QuorumFacts is what a quorum.Store or quorum.Siblings says about itself. Make it with [ReadQuorum].
 type QuorumFacts struct {
 	quorum.Status
-	needed int // owners of a key, for reads and writes
+	Space  Space // of this node's disk
+	needed int   // owners of a key, for reads and writes
 }
 
 var errDamaged = errors.New("the storage has damaged data: see the log of the node, or Status.Err")
@@ -28,11 +29,12 @@ func ReadQuorum(store interface{ Status() quorum.Status }) QuorumFacts {
 			s.Waiting = errDamaged.Error()
 		}
 	}
-	if _, siblings := store.(*quorum.Siblings); siblings {
-		return QuorumFacts{s, max(s.R, s.W)}
+	f := QuorumFacts{Status: s, Space: ReadSpace(store), needed: max(s.R, s.W)}
+	if _, siblings := store.(*quorum.Siblings); !siblings {
+		// A write first reads the version from a majority, and from at least N-W+1 owners.
+		f.needed = max(f.needed, s.N/2+1, s.N-s.W+1)
 	}
-	// A write first reads the version from a majority, and from at least N-W+1 owners.
-	return QuorumFacts{s, max(s.R, s.W, s.N/2+1, s.N-s.W+1)}
+	return f
 }
 
 // Spare returns how many owners of a key may fail.
@@ -57,7 +59,7 @@ func (f QuorumFacts) NotCounting() (names []string) {
 // Quorum returns the problems of a quorum store.
 func Quorum(f QuorumFacts) []Problem {
 	failures := quorumStorageProblems(f)
-	problems := slices.Concat(failures, quorumClockProblems(f), quorumPeerProblems(f.Peers))
+	problems := slices.Concat(failures, diskProblems(f.Node, f.Space, f.Err), quorumClockProblems(f), quorumPeerProblems(f.Peers))
 	// A member whose storage fails still answers reads, so it counts for readiness.
 	members, silent := len(f.Peers), []string{}
 	if f.Member {
@@ -113,7 +115,7 @@ func quorumStorageProblems(f QuorumFacts) []Problem {
 		return []Problem{p}
 	}
 	p := Problem{Kind: StorageFailed, Text: "the storage of this node fails", Advice: "check its disk", dependsOn: []string{f.Node}}
-	return append(diskProblems(f.Node, 0, 0, f.Err), p.withError(f.Err))
+	return []Problem{p.withError(f.Err)}
 }
 
 func quorumClockProblems(f QuorumFacts) []Problem {

@@ -19,13 +19,12 @@ type RaftNode interface {
 	// These are the methods of raft.Node.
 	Status() raft.Status
 	Health(ctx context.Context) (raft.Health, error)
-	DiskSpace() (free, total uint64, err error)
 }
 
 // RaftFacts is what a Raft node says about itself and its group.
 type RaftFacts struct {
-	Status                raft.Status
-	FreeSpace, TotalSpace uint64 // of this node's disk; TotalSpace is 0 if they are unknown
+	Status raft.Status
+	Space  Space // of this node's disk
 
 	Health    *raft.Health // nil if the members were not asked, or after HealthErr
 	HealthErr error
@@ -33,11 +32,7 @@ type RaftFacts struct {
 
 // ReadRaft returns what a node knows without asking another.
 func ReadRaft(node RaftNode) RaftFacts {
-	f := RaftFacts{Status: node.Status()}
-	if free, total, err := node.DiskSpace(); err == nil {
-		f.FreeSpace, f.TotalSpace = free, total
-	}
-	return f
+	return RaftFacts{Status: node.Status(), Space: ReadSpace(node)}
 }
 
 // AskRaft is like ReadRaft, but also asks all members.
@@ -53,7 +48,7 @@ func AskRaft(ctx context.Context, node RaftNode) RaftFacts {
 // Raft returns the problems of a Raft group.
 func Raft(f RaftFacts) []Problem {
 	s, self := f.Status, []string{f.Status.Node}
-	problems := diskProblems(s.Node, f.FreeSpace, f.TotalSpace, errors.Join(s.Failure, s.SnapshotFailure))
+	problems := diskProblems(s.Node, f.Space, errors.Join(s.Failure, s.SnapshotFailure))
 	if s.SnapshotFailure != nil && s.Failure == nil {
 		problems = append(problems, failedSnapshot(s.Node, s.SnapshotFailure))
 	}
@@ -129,7 +124,7 @@ func machineProblems(self string, members []raft.MemberHealth) (problems []Probl
 		if m.Node == self {
 			continue
 		}
-		problems = append(problems, diskProblems(m.Node, m.FreeSpace, m.TotalSpace, nil)...)
+		problems = append(problems, diskProblems(m.Node, Space{m.FreeSpace, m.TotalSpace}, nil)...)
 		if m.SnapshotFailure != "" {
 			problems = append(problems, failedSnapshot(m.Node, remoteError(m.SnapshotFailure)))
 		}

@@ -69,6 +69,10 @@ func writePeer(m sink, p tcp.PeerStats) {
 
 func writeQuorum(m sink, status diagnose.QuorumFacts, s quorum.Stats) {
 	m.problems(diagnose.Quorum(status))
+	if status.Space.Total > 0 {
+		m.gauge("quorum_disk_free_bytes", "Free space on the disk of the storage.", float64(status.Space.Free))
+		m.gauge("quorum_disk_size_bytes", "The size of the disk of the storage.", float64(status.Space.Total))
+	}
 	for _, p := range status.Peers {
 		m := m.with("peer", p.Node)
 		m.flag("quorum_peer_reachable", "1 if the peer has answered in the last round of repair.", p.Reachable)

@@ -23,6 +23,10 @@
 //
 // To find silent members and wrong clocks, each scrape calls Health on a Raft node, and on the first 16
 // groups of a host. That takes up to 3 s while a member is down. Other groups report what they know by themselves.
+// The Raft group of a lease.Leases is a source of its own, so add its host too.
+//
+// A scrape asks all sources at the same time, and waits for at most 5 s. A source that takes longer or
+// panics has only the problem status_unknown.
 //
 // # Latency
 //
@@ -41,7 +45,6 @@
 // them, drop the metrics that begin with parley_lb_backend_ and parley_transport_peer_ in the scrape
 // configuration.
 //
-// A breaker.Keyed has the counters of a Breaker, summed over its keys, with the label keyed="true". If its
-// keys are strings, parley_breaker_key_state names up to 100 that are open and 100 that are half-open.
-// With other keys, it has neither that metric nor parley_problem.
+// A breaker.Keyed has the counters of a Breaker, summed over its keys, with the label keyed="true". The metric
+// parley_breaker_key_state names up to 100 keys that are open and 100 that are half-open, as fmt.Sprint writes them.
 package metrics

@@ -2,11 +2,11 @@ package metrics
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/raft"
 )
 
@@ -59,14 +59,7 @@ func (s *storage) Save(b raft.Batch) error {
 }
 
 // DiskSpace lets raft.Node.DiskSpace reach the wrapped storage.
-func (s *storage) DiskSpace() (free, total uint64, err error) {
-	if disk, ok := s.Storage.(interface {
-		DiskSpace() (uint64, uint64, error)
-	}); ok {
-		return disk.DiskSpace()
-	}
-	return 0, 0, errors.ErrUnsupported
-}
+func (s *storage) DiskSpace() (free, total uint64, err error) { return disk.SpaceUnder(s.Storage) }
 
 func (s *storage) CreateSnapshot(info raft.SnapshotInfo) (raft.SnapshotWriter, error) {
 	w, err := s.Storage.CreateSnapshot(info)

@@ -33,6 +33,16 @@ var partFaults = []fault{
 		disk.free.Store(100 << 20)
 		return startLoneRaft(w, metrics.New().Storage("state", disk), &stateMachine{}), func() { disk.free.Store(1 << 30) }
 	}},
+	{"a quorum node has little space", []diagnose.Kind{diagnose.DiskLow}, func(w *sim.World) (observer, func()) {
+		disk := &smallQuorumDisk{Storage: quorum.NewMemory()}
+		disk.free.Store(100 << 20)
+		return observeQuorum(w, startQuorum(w, disk, "a", "b", "c")), func() { disk.free.Store(1 << 30) }
+	}},
+	{"the disk of a queue is full", []diagnose.Kind{diagnose.DiskFull}, func(w *sim.World) (observer, func()) {
+		log := closed(w, must(pubsub.OpenLog("/queue", pubsub.LogConfig{Machine: w.Join("a")})))
+		w.SetDisk("a", sim.DiskFaults{Full: true})
+		return observe(w.T(), []admin.Part{admin.Queue("jobs", log)}, log), func() { w.SetDisk("a", sim.DiskFaults{}) }
+	}},
 	{"snapshots fail", []diagnose.Kind{diagnose.SnapshotFailed}, func(w *sim.World) (observer, func()) {
 		m := &stateMachine{}
 		m.snapshotFails.Store(true)
@@ -98,11 +108,27 @@ var partFaults = []fault{
 	}},
 	{"a check fails", []diagnose.Kind{diagnose.CheckFailed}, checkThat(func() error { return errBroken })},
 	{"a check panics", []diagnose.Kind{diagnose.StatusUnknown}, checkThat(func() error { panic(errBroken) })},
+	{"a check ignores its deadline", []diagnose.Kind{diagnose.StatusUnknown}, func(w *sim.World) (observer, func()) {
+		hangs, release := context.WithCancel(w.T().Context())
+		check := func(context.Context) error {
+			<-hangs.Done()
+			return nil
+		}
+		return observe(w.T(), []admin.Part{admin.Check("database", check)}, check), release
+	}},
 	{"a group has a dead letter and no consumer", []diagnose.Kind{diagnose.QueueBehind, diagnose.DeadLetters}, rejectMessages(10)},
 	{"a group has too many dead letters", []diagnose.Kind{diagnose.QueueStopped}, rejectMessages(1)},
 	{"a breaker is open", []diagnose.Kind{diagnose.BreakerOpen}, func(w *sim.World) (observer, func()) {
 		b := must(breaker.New(breaker.Config{Mode: breaker.ForceOpen}))
 		return observe(w.T(), []admin.Part{admin.Breaker("payments", b)}, b), func() { require.NoError(w.T(), b.SetMode(breaker.Automatic)) }
+	}},
+	{"the breaker of a key that is no string is open", []diagnose.Kind{diagnose.BreakerOpen}, func(w *sim.World) (observer, func()) {
+		k := must(breaker.NewKeyed[any](breaker.KeyedConfig{}))
+		setModes := func(mode breaker.Mode) { // of two keys that print the same
+			require.NoError(w.T(), errors.Join(k.Get(7).SetMode(mode), k.Get("7").SetMode(mode)))
+		}
+		setModes(breaker.ForceOpen)
+		return observe(w.T(), []admin.Part{admin.KeyedBreaker("tenants", k)}, k), func() { setModes(breaker.ForceClosed) }
 	}},
 	{"all backends are unhealthy", []diagnose.Kind{diagnose.NoBackends, diagnose.BackendsUnhealthy}, func(w *sim.World) (observer, func()) {
 		b := must(lb.New(lb.Config{}, lb.Backend{Name: "x"}))
@@ -129,6 +155,16 @@ type smallDisk struct {
 }
 
 func (d *smallDisk) DiskSpace() (free, total uint64, err error) { return d.free.Load(), 10 << 30, nil }
+
+// A smallQuorumDisk has 10 GiB.
+type smallQuorumDisk struct {
+	quorum.Storage
+	free atomic.Uint64
+}
+
+func (d *smallQuorumDisk) DiskSpace() (free, total uint64, err error) {
+	return d.free.Load(), 10 << 30, nil
+}
 
 // startLoneRaft starts a group of one node, with enough commands for a snapshot.
 func startLoneRaft(w *sim.World, storage raft.Storage, m *stateMachine) observer {

@@ -2,7 +2,6 @@ package metrics
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/parley-go/parley/internal/diagnose"
@@ -42,10 +41,5 @@ func (s sink) problems(problems []diagnose.Problem) {
 func writeCheck(m sink, check func(context.Context) error) {
 	ctx, cancel := context.WithTimeout(context.Background(), askTimeout)
 	defer cancel()
-	defer func() {
-		if p := recover(); p != nil {
-			m.problems([]diagnose.Problem{diagnose.Unknown(fmt.Sprint("has panicked: ", p))})
-		}
-	}()
 	m.problems(diagnose.Check(check(ctx)))
 }

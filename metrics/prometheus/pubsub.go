@@ -27,6 +27,12 @@ type pubsubLog interface {
 }
 
 func writeLog(m sink, log pubsubLog) {
+	space := diagnose.ReadSpace(log)
+	m.problems(diagnose.Disk(space))
+	if space.Total > 0 {
+		m.gauge("pubsub_disk_free_bytes", "Free space on the disk of the log.", float64(space.Free))
+		m.gauge("pubsub_disk_size_bytes", "The size of the disk of the log.", float64(space.Total))
+	}
 	groups := Groups{log, map[string][]string{}}
 	for _, topic := range log.Topics() {
 		m := m.with("topic", topic.Name)

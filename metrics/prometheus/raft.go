@@ -45,9 +45,9 @@ func writeRaftNode(m sink, source raftNode) {
 
 // writeRaftMachines writes what was measured of the disk of the node, and of the clocks of its peers.
 func writeRaftMachines(m sink, facts diagnose.RaftFacts) {
-	if facts.TotalSpace > 0 {
-		m.gauge("raft_disk_free_bytes", "Free space on the disk of the storage.", float64(facts.FreeSpace))
-		m.gauge("raft_disk_size_bytes", "The size of the disk of the storage.", float64(facts.TotalSpace))
+	if facts.Space.Total > 0 {
+		m.gauge("raft_disk_free_bytes", "Free space on the disk of the storage.", float64(facts.Space.Free))
+		m.gauge("raft_disk_size_bytes", "The size of the disk of the storage.", float64(facts.Space.Total))
 	}
 	if facts.Health == nil {
 		return
