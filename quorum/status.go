@@ -132,12 +132,12 @@ func (n *node) storageError() error {
 	if err := n.records.writeErr.Load(); err != nil {
 		return *err
 	}
-	free, total, err := n.DiskSpace()
-	if err == nil && disk.IsFull(free, total) {
-		return fmt.Errorf("quorum: the disk is full: %w", syscall.ENOSPC)
-	}
 	if d := max(n.records.longestUpdate(), n.state.savingFor()); d > n.config.Timeout {
 		return fmt.Errorf("quorum: a call of the storage has not returned for %v", d.Round(time.Millisecond))
+	}
+	free, total, err := n.DiskSpace() // after the check for a stall, because this call could hang too
+	if err == nil && disk.IsFull(free, total) {
+		return fmt.Errorf("quorum: the disk is full: %w", syscall.ENOSPC)
 	}
 	return cmp.Or(n.records.index.Err(), n.records.damaged.err())
 }
