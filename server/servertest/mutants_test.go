@@ -34,5 +34,9 @@ func TestMutants(t *testing.T) {
 			Test: test, Name: "a new node misses the data from before the first start", Seed: 9, Want: "their states differ",
 			File: "../../raft/retention.go", Old: "r.target = max(1, ", New: "r.target = max(0, ",
 		},
+		{
+			Test: test, Name: "the log is not synced", Seed: 37, Want: "invariant",
+			File: "../../internal/segment/writer.go", Old: "if w.synced == w.end {\n\t\treturn nil", New: "if true {\n\t\treturn nil",
+		},
 	})
 }
