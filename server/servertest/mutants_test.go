@@ -14,7 +14,7 @@ func TestMutants(t *testing.T) {
 	const test = "TestServiceKeepsTheRules"
 	mutant.Check(t, *plantBugs, []mutant.Bug{
 		{
-			Test: test, Name: "a wrong clock ends the other servers", Seed: 16, Want: "exits without a fault of its own",
+			Test: test, Name: "a wrong clock ends the other servers", Seed: 21, Want: "exits without a fault of its own",
 			File: "../../raft/lease/serve_slots.go", Old: "m.clock.read(m.ctx, m.voters)", New: "groupTime{now: m.clock.local().wall}",
 			Also: []mutant.Edit{
 				{File: "../../raft/lease/every.go", Old: "groupNow, finished := time.Unix(0, a.now),", New: "groupNow, finished := answered.wall,"},
