@@ -14,7 +14,8 @@ const settleTime = 5 * time.Second
 //
 // A node that has caught up with all its peers may still lack the data, because its list may be
 // incomplete. So that conclusion holds only for the present list. It becomes final, and other nodes
-// rely on it, only if the node has data and the list has settled.
+// rely on it, only if the node has data and the list has settled, or if the node has made
+// updates as the only node.
 type readiness struct {
 	isFinal      bool
 	startedAlone bool      // Config.Peers has only this node
@@ -39,11 +40,10 @@ func (r *readiness) noteCaughtUp(peerIsReady bool) {
 // is none, as in a new cluster, it waits until the node has caught up with all peers that answer, at
 // least one. If ctx ends first, the error says what has failed.
 //
-// New nodes may hear of each other before they hear of the nodes with data. So a node that finds only
-// empty peers also waits until SetPeers has added no name for 5 seconds. If the list may be incomplete
-// for longer, set gossip.Config.MinMembers above the number of nodes that start at the same time.
-// While a node has no data, and in its first seconds, each new peer makes it unready until it has
-// asked that peer.
+// New nodes may hear of each other before they hear of the nodes with data. So without such a peer, a
+// node also waits until SetPeers has added no name for 5 seconds. If the list may be incomplete for
+// longer, set gossip.Config.MinMembers above the number of nodes that start at the same time. While a
+// node has no data, each new peer makes it unready until it has asked that peer.
 //
 // A node whose Config.Peers has only its own name is ready while it has no peers. Any other node waits
 // for a peer, even if it has a Storage. All other methods also work on a node that is not ready.
@@ -55,7 +55,7 @@ func (s *Store[S]) Ready(ctx context.Context) error {
 		return nil
 	}
 	if s.ctx.Err() == nil && s.hasAllThatIsReachable() {
-		return fmt.Errorf("replicate: no peer has data, and SetPeers has added one within the last %v: %w", settleTime, err)
+		return fmt.Errorf("replicate: no peer is ready and has data, and SetPeers has added one within the last %v: %w", settleTime, err)
 	}
 	errs := []error{fmt.Errorf("replicate: not caught up, with %d peers: %w", len(s.peers), err)}
 	for _, p := range s.peers {
@@ -73,13 +73,15 @@ func (s *Store[S]) isReady() bool {
 	case s.readiness.isFinal, s.isOnlyNode():
 		return true
 	}
-	return s.hasAllThatIsReachable() && (s.hasData() || s.readiness.hasSettled)
+	return s.hasAllThatIsReachable() && s.readiness.hasSettled
 }
 
 // updateReadiness keeps the conclusions that can no longer change, and wakes the calls that wait.
 func (s *Store[S]) updateReadiness() {
 	r := &s.readiness
-	if !time.Now().Before(r.settlesAt) && (s.isOnlyNode() || s.hasAllThatIsReachable()) {
+	isFounder := s.isOnlyNode() && s.stats.Updates > 0
+	hasSettledList := isFounder || !time.Now().Before(r.settlesAt)
+	if hasSettledList && (s.isOnlyNode() || s.hasAllThatIsReachable()) {
 		r.hasSettled, r.hasBasis = true, true
 		r.isFinal = r.isFinal || s.hasData()
 	}

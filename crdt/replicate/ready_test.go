@@ -42,12 +42,27 @@ func TestReadinessFromAnIncompleteListIsNotKept(t *testing.T) {
 	}
 }
 
+func TestPartOfTheDataFromAPeerThatStillCopiesIsNotEnough(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.Peers, c.config.HistoryBytes = nil, 1<<10
+		c.start("a", "b", "c")
+		c.add("a", "large", kilobytes(500)...)
+		c.Wait()
+		c.Link("a", "b").Set(sim.Faults{Bandwidth: 200_000})
+		c.add("b", "small", "tea")
+		c.NoError(c.nodes["b"].SetPeers([]string{"a", "c"}))
+		c.NoError(c.nodes["c"].SetPeers([]string{"b"}))
+		c.Error(c.nodes["c"].Ready(c.within(time.Second)))
+		c.Equal([]string{"tea"}, c.elements("c", "small"))
+	})
+}
+
 func TestNewClusterWaitsOnceForItsListToSettle(t *testing.T) {
 	runSets(t, func(c sets) {
 		c.config.Peers = nil
 		c.start("a", "b", "c")
 		c.setPeers("a", "b")
-		c.ErrorContains(c.nodes["a"].Ready(c.within(4*time.Second)), "no peer has data")
+		c.ErrorContains(c.nodes["a"].Ready(c.within(4*time.Second)), "SetPeers has added one")
 		c.NoError(c.nodes["a"].Ready(c.within(2100 * time.Millisecond)))
 		c.setPeers("a", "b", "c")
 		c.NoError(c.nodes["a"].Ready(c.within(100 * time.Millisecond)))
