@@ -35,10 +35,14 @@ type peerClocks struct {
 // A clockReading is the answer to getClock. The peer has read its clock between asked and answered.
 type clockReading struct {
 	time            int64
+	release         string    // the version of the library on the peer
 	asked, answered time.Time // answered is zero if the peer has never answered
 }
 
-func (r *clockReading) code(c *codec.Codec) { codec.Bounded(c, &r.time, maxTime) }
+func (r *clockReading) code(c *codec.Codec) {
+	codec.Bounded(c, &r.time, maxTime)
+	codec.Bytes(c, &r.release)
+}
 
 // offset returns how far the clock of the peer is certainly ahead of now, or behind it. The reading
 // advances with the monotonic clock, so a jump of this node's clock shows at once.
@@ -94,6 +98,13 @@ func (c *peerClocks) offsets(now int64) map[string]time.Duration {
 		}
 	}
 	return offsets
+}
+
+// releaseOf returns the version that a peer has sent with its clock, or "".
+func (c *peerClocks) releaseOf(peer string) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.readings[peer].release
 }
 
 // err returns an ErrClock unless most known clocks, with that of this node, are within MaxSkew of it.

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/internal/release"
 	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/quorum/internal/placement"
 )
@@ -88,7 +89,7 @@ func (n *node) handleInView(ctx context.Context, s *core.State, from string, q *
 		replies := n.handleBatch(ctx, s, q.batch)
 		return replies.code, nil
 	case getClock:
-		return (&clockReading{time: n.wallClock.now()}).code, nil
+		return (&clockReading{time: n.wallClock.now(), release: release.Version()}).code, nil
 	case listKeys:
 		page, err := n.handleList(s.View(), q.list)
 		return page.code, err

@@ -165,3 +165,15 @@ func TestExportOmitsNoKeyBecauseOfAClockThatIsAhead(t *testing.T) {
 		})
 	}
 }
+
+func TestStatusHasTheReleaseAndTheLastContactOfEachPeer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, quorum.Config{RepairInterval: time.Second}, abc...).startAll(abc...)
+		c.stop("c")
+		time.Sleep(time.Minute)
+		peers := c.stores["a"].Status().Peers
+		require.Equal(t, []string{"devel", ""}, []string{peers[0].Release, peers[1].Release})
+		require.LessOrEqual(t, peers[0].LastContact, time.Second)
+		require.InDelta(t, 60.5, peers[1].LastContact.Seconds(), 0.5)
+	})
+}

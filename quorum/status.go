@@ -83,6 +83,10 @@ type PeerStatus struct {
 	// round trip leaves uncertain. ClockKnown is false if the peer does not answer or runs release 3 or older.
 	ClockOffset time.Duration
 	ClockKnown  bool
+	Release     string // the version of this library on the peer; empty unless ClockKnown
+	// LastContact is the time since the peer last answered a request of repair. If it never has, it is
+	// the time since this node began to ask it.
+	LastContact time.Duration
 
 	// Deprecated: Use KnowsIncarnation.
 	Met bool
@@ -109,6 +113,7 @@ func (n *node) Status() Status {
 	for p := range s.Peers {
 		peer := PeerStatus{Node: p.Name, Incarnation: p.Incarnation, Copied: p.Copied != nil, Equal: p.Equal, Err: jsonerror.Wrap(p.Err)}
 		peer.ClockOffset, peer.ClockKnown = offsets[p.Name]
+		peer.Release, peer.LastContact = n.clocks.releaseOf(p.Name), n.lastContact(p.Name)
 		if r := p.Report; r != nil {
 			peer.KnowsIncarnation, peer.Reachable = r.YourIncarnation == s.Incarnation(), p.Failures == 0
 			peer.Keys, peer.Progress, peer.Failure = r.Keys, float64(r.Percent)/100, r.Failure
@@ -119,6 +124,15 @@ func (n *node) Status() Status {
 		status.Peers = append(status.Peers, peer.withDeprecatedFields())
 	}
 	return status
+}
+
+func (n *node) lastContact(peer string) time.Duration {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if w := n.workers[peer]; w != nil {
+		return time.Since(*w.source.answered.Load())
+	}
+	return 0 // the peer has just become a member
 }
 
 // DiskSpace returns the free and the total bytes of the disk under the Storage. The error is

@@ -118,7 +118,7 @@ func TestTheFormatsAreFrozen(t *testing.T) {
 	requireGolden(t, "testdata/release2/messages.golden", strings.Join(lines[core.Format2][10:], ""))
 	requireGolden(t, "testdata/release3/messages.golden", strings.Join(lines[core.Format3], ""))
 	requireGolden(t, "testdata/release3/kinds.golden", fmt.Sprintln("requests", prepareSibling, releaseSibling, listKeys, keyBatch, "replies", replyDamaged, replyFailed))
-	requireGolden(t, "testdata/release4/clock.golden", fmt.Sprintf("request %d reply %x\n", getClock, encode((&clockReading{time: 300}).code)))
+	requireGolden(t, "testdata/release4/clock.golden", fmt.Sprintf("request %d reply %x\n", getClock, encode((&clockReading{time: 300, release: "v1"}).code)))
 }
 
 func TestNewerFormatsAreNotCorrupt(t *testing.T) {

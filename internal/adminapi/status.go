@@ -118,7 +118,10 @@ type QuorumMember struct {
 	Progress  float64 `json:"progress"`          // share of its keys that it has copied, from 0 to 1
 	Failure   string  `json:"failure,omitempty"` // of its storage or its clock
 
-	ClockOffsetSeconds *float64 `json:"clockOffsetSeconds,omitempty"` // ahead of the clock of this node; missing if unknown
+	// The following fields are missing if they were not measured.
+	Version            string   `json:"version,omitempty"`            // of the library
+	LastContactSeconds *float64 `json:"lastContactSeconds,omitempty"` // since the member answered this node
+	ClockOffsetSeconds *float64 `json:"clockOffsetSeconds,omitempty"` // ahead of the clock of this node
 }
 
 // PBFT describes a node of package pbft.

@@ -69,10 +69,7 @@ func (r Raft) table() Table {
 		if m.Healthy || m.Lag > 0 { // the lag of a silent member is unknown
 			lag = number(m.Lag)
 		}
-		var contact, free Cell
-		if m.LastContactSeconds != nil {
-			contact = text(Age(time.Duration(*m.LastContactSeconds*float64(time.Second))) + " ago")
-		}
+		var free Cell
 		if m.Disk != nil {
 			free = text(Bytes(m.Disk.FreeBytes))
 			if m.Disk.Low {
@@ -80,13 +77,21 @@ func (r Raft) table() Table {
 			}
 		}
 		summary, _, _ := strings.Cut(m.State, ": ") // the problems have the causes
-		row := t.Add(name(m.Name), text(role), state(Shorten(summary, 100), tone), lag, contact, free, text(Shorten(m.Version, 40)))
+		row := t.Add(name(m.Name), text(role), state(Shorten(summary, 100), tone), lag, ago(m.LastContactSeconds), free, text(Shorten(m.Version, 40)))
 		if role == "voter" && m.Healthy {
 			question := fmt.Sprintf("Make %s the leader of %s? Commands wait for a moment.", Name(m.Name), Name(r.Name))
 			row.Action = action("Make leader", question, PathLeader, MemberRequest{Part: r.Name, Name: m.Name})
 		}
 	}
 	return t
+}
+
+// ago returns an empty cell if the time was not measured.
+func ago(seconds *float64) Cell {
+	if seconds == nil {
+		return Cell{}
+	}
+	return text(Age(time.Duration(*seconds*float64(time.Second))) + " ago")
 }
 
 // raftGroupsTable has a row for each group, those with the lowest failure tolerance first.
@@ -130,7 +135,7 @@ func freeSpace(d *Disk) string {
 }
 
 func (q Quorum) table() Table {
-	t := NewTable("Quorum store", q.Name, "Node", "Zone", "State", "#Keys", "#Copied")
+	t := NewTable("Quorum store", q.Name, "Node", "Zone", "State", "#Keys", "#Copied", "#Last contact", "Version")
 	t.Summary = fmt.Sprintf("Epoch %d of cluster %s.", q.Epoch, Printable(q.Cluster))
 	if q.Cluster == "" {
 		t.Summary = "The cluster is not founded yet."
@@ -151,7 +156,7 @@ func (q Quorum) table() Table {
 		case m.Progress < 1:
 			status, copied = state("copying", Warn), share(m.Progress)
 		}
-		t.Add(name(m.Name), name(m.Zone), status, number(m.Keys), copied)
+		t.Add(name(m.Name), name(m.Zone), status, number(m.Keys), copied, ago(m.LastContactSeconds), text(Shorten(m.Version, 40)))
 	}
 	return t
 }

@@ -62,7 +62,7 @@ func TestQuorumOnPebbleIsRestored(t *testing.T) {
 	unpack("b")
 	c.start(pebble+" -restored", "b")
 	c.waitReady("b")
-	c.await(0, `\n +b +ready +12\n`, "parley members -addr $b")
+	c.await(0, `\n +b +ready +12 `, "parley members -addr $b")
 
 	// Restore all nodes. The writes since the backups are lost.
 	c.loseDisk("a", "b", "c")
@@ -77,5 +77,5 @@ func TestQuorumOnPebbleIsRestored(t *testing.T) {
 	c.loseDisk("a")
 	c.start("-engine bolt", "a")
 	c.waitReady("a")
-	c.await(0, `\n +a +ready +10\n`, "test -f a/quorum.db; parley members -addr $a")
+	c.await(0, `\n +a +ready +10 `, "test -f a/quorum.db; parley members -addr $a")
 }

@@ -17,7 +17,7 @@ import (
 func (c *cluster) awaitKeys(count int, names ...string) {
 	c.Helper()
 	for _, name := range names {
-		c.await(0, fmt.Sprintf(`\n +%s +ready +%d\n`, name, count), "parley members -part store -addr $"+name)
+		c.await(0, fmt.Sprintf(`\n +%s +ready +%d `, name, count), "parley members -part store -addr $"+name)
 	}
 }
 
