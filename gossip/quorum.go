@@ -8,6 +8,9 @@ import "time"
 // whichever is larger. So a failed member stops counting after settleTime, or when a new one has
 // joined shortly before or after the failure, but never on the smaller side of a partition.
 //
+// In a large cluster the census is a sample, which can show a majority by chance while a partition
+// is being detected. So the size stays at the largest number of members within settleTime there.
+//
 // Members send the size to each other, so that a node that joins the smaller side does not
 // mistake that side for the whole cluster.
 
@@ -36,6 +39,14 @@ func (s *sizeState) recordMembers(latest memberCount, window time.Duration) (ear
 	return s.counts[0].members
 }
 
+// mostMembers returns the largest number of members within the window.
+func (s *sizeState) mostMembers() (most int) {
+	for _, count := range s.counts {
+		most = max(most, count.members)
+	}
+	return most
+}
+
 func (c *core) liveMembers() int { return len(c.rings[0]) + 1 }
 
 // markReady notes that this node has the complete member list of another node.
@@ -52,6 +63,9 @@ func (c *core) agreeOnSize() {
 	earlier := s.recordMembers(memberCount{live, c.now}, c.settleTime())
 	needed := max(earlier, live)
 	c.agreedSize = max(c.agreedSize, live)
+	if isSample := live-1 > ringCount; isSample && c.agreedSize > needed {
+		needed = s.mostMembers()
+	}
 	switch {
 	case c.agreedSize <= needed || !c.hasQuorum():
 		s.census = nil

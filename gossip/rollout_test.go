@@ -253,3 +253,25 @@ func TestSeedsWaitForMinMembers(t *testing.T) {
 		require.True(t, d.pods["a"].HasQuorum())
 	})
 }
+
+// In a large cluster a census is a sample, which can show a majority by chance. Members that are
+// younger than the time for which a failed member counts must not rely on it.
+func TestSmallerSideOfAYoungClusterGetsNoQuorum(t *testing.T) {
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
+		sim.Run(t, sim.Config{Seed: seed}, func(w *sim.World) {
+			const size, smaller = 32, 15
+			var names []string
+			var members []*gossip.Cluster
+			for i := range size {
+				names = append(names, fmt.Sprint("n", i))
+				members = append(members, join(w.T(), w.Join(names[i]), func(c *gossip.Config) { c.Seeds = names[:1] }))
+			}
+			time.Sleep(5 * time.Second)
+			w.Partition(names[:smaller], names[smaller:])
+			time.Sleep(25 * time.Second)
+			for i, member := range members {
+				require.Equal(w.T(), i >= smaller, member.HasQuorum(), "%s sees %+v", names[i], member.Status())
+			}
+		})
+	})
+}
