@@ -29,7 +29,8 @@
 //
 // A node with an empty disk does not help to start a group if gossip shows a node that has data of
 // it. So let Seeds name all nodes, also later ones. To begin anew on purpose, stop all nodes first.
-// A single first voter whose Seeds do not answer begins after 10 s.
+// If no seed answers or DNS fails, a single first voter begins after 10 s. It begins at once if Seeds
+// lead only to itself. So remove Voters after the first start.
 //
 // A node takes and renews leases only while it is ready in the group "state". So a node that is cut
 // off, removed, or not added yet leaves the jobs to others. If that group has no leader for about the

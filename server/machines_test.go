@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"log/slog"
 	"slices"
@@ -142,6 +143,38 @@ func TestEmptyFirstVotersStartNoSecondCluster(t *testing.T) {
 			}
 			s.requireReady(voters...)
 		})
+	})
+}
+
+// A round of discovery tries only a few addresses, so it can miss the nodes with data.
+func TestEmptyFirstVoterAsksAllItsSeeds(t *testing.T) {
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
+		simulate(t, seed, []string{"a"}, []string{"b"}, func(t *testing.T, s *site) {
+			records := []string{"a", "b"}
+			for i := range 16 {
+				name := fmt.Sprint("down", i)
+				s.Join(name)
+				records = append(records, name)
+			}
+			s.SetDNS("nodes", records...)
+			s.loseDisks("a")
+			count, err := s.servers["a"].Propose(s.within(2*time.Minute), nil)
+			require.NoError(t, err)
+			require.Equal(t, "2", string(count))
+		})
+	})
+}
+
+func TestSingleVoterStartsAlthoughItsSeedIsOfAnotherCluster(t *testing.T) {
+	simulate(t, 1, []string{"a"}, nil, func(t *testing.T, s *site) {
+		other, err := server.Start(server.Config{
+			Cluster: "other", Name: "b", Voters: []string{"b"}, Seeds: []string{"nodes:7946"}, Dir: "/data", Plaintext: true,
+			Raft: raft.Config{StateMachine: &counter{}}, Logger: slog.New(slog.DiscardHandler), Machine: s.Join("b"),
+		})
+		require.NoError(t, err)
+		s.servers["b"] = other
+		time.Sleep(30 * time.Second)
+		s.requireReady("b")
 	})
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/wal"
+	"github.com/parley-go/parley/transport/tcp"
 )
 
 // Raft lets the first voters start a group if all their disks are empty. After the group has grown,
@@ -27,6 +28,9 @@ const (
 	// maxSearch is how long an empty node waits for the first answer of another node. Nodes that have
 	// lost a member try its address about every five seconds.
 	maxSearch = 10 * time.Second
+	// maxJoinWait is how long it then waits until gossip shows all seeds that have answered. A seed of
+	// another cluster never appears there.
+	maxJoinWait = time.Minute
 	// spreadTime is the time that the values of all members get after that answer.
 	spreadTime = time.Second
 	dataPoll   = 250 * time.Millisecond
@@ -34,10 +38,12 @@ const (
 
 // A newGroupGuard decides whether this node may help to start a group.
 type newGroupGuard struct {
-	group   string
-	node    string
-	cluster *gossip.Cluster
-	logger  *slog.Logger
+	group     string
+	node      string
+	seeds     []string
+	transport *tcp.Transport
+	cluster   *gossip.Cluster
+	logger    *slog.Logger
 
 	mu        sync.Mutex
 	searching bool              // guarded by mu
@@ -73,16 +79,50 @@ func (g *newGroupGuard) obstacle() string {
 	return ""
 }
 
-// search ends the search when this node knows the cluster, or when no other node answers.
+// search ends the search when this node knows the cluster and all seeds that answer, or when no other
+// node answers.
 func (g *newGroupGuard) search(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, maxSearch)
 	defer cancel()
-	if g.cluster.Ready(limited) == nil && g.cluster.Status().Members > 1 {
+	running := g.askSeeds(limited)
+	_ = g.cluster.Ready(limited) // after the timeout, the search goes on with the nodes that are known
+	g.awaitMembers(ctx, running)
+	if g.cluster.Status().Members > 1 {
 		_ = wait.Sleep(ctx, spreadTime) // ctx is checked below
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.searching = ctx.Err() != nil
+}
+
+// askSeeds returns the names of the seeds that answer. It asks all of them, because a round of
+// discovery asks only a few, and so can miss the nodes with data.
+func (g *newGroupGuard) askSeeds(ctx context.Context) []string {
+	addresses, _ := gossip.DNS(g.seeds...)(ctx) // gossip reports a failed lookup
+	names := make([]string, len(addresses))
+	var calls sync.WaitGroup
+	for i, address := range addresses {
+		calls.Go(func() {
+			name, err := g.transport.Identify(ctx, address)
+			if err == nil {
+				names[i] = name
+			}
+		})
+	}
+	calls.Wait()
+	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
+}
+
+// awaitMembers waits until gossip has shown each of the nodes, but for at most maxJoinWait.
+func (g *newGroupGuard) awaitMembers(ctx context.Context, missing []string) {
+	ctx, cancel := context.WithTimeout(ctx, maxJoinWait)
+	defer cancel()
+	for event := range g.cluster.Events(ctx) { // the first events are for the present members
+		missing = slices.DeleteFunc(missing, func(name string) bool { return name == event.Member.Name })
+		if len(missing) == 0 {
+			return
+		}
+	}
 }
 
 // watchMembers follows the values of the other nodes. A node with data still counts when it has
