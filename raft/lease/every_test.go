@@ -157,6 +157,25 @@ func TestSlotInTheFutureIsReportedWhileANodeIsDown(t *testing.T) {
 	})
 }
 
+// Of two clocks that disagree, the group follows the earlier one, which starts no slot early.
+func TestJobWaitsIfOneVoterIsDownAndAnotherIsBehind(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		var log slotLog
+		defer w.every(testPeriod, log.record, "a")()
+		log.requireOnTime(t, 1)
+		w.crash("c")
+		w.SetClock("b", -time.Hour)
+		time.Sleep(4 * testTTL)
+		w.requireOverdue("a", "set all clocks right")
+		require.Empty(t, log.take())
+
+		w.Restart("c", w.start)
+		time.Sleep(testTTL)
+		log.requireOnTime(t, 2)
+		w.requireNothingOverdue()
+	})
+}
+
 // Machines without a battery begin with an old date after a power cut.
 func TestSlotIsNotRepeatedAfterAllClocksWereBehind(t *testing.T) {
 	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
