@@ -103,6 +103,22 @@ func (c *cluster) replaceMachine(h *host) {
 	}
 }
 
+// forgetFormerNodes is the last step of replacing a machine. Gossip lists a node as failed if it
+// could not say that it leaves.
+func (c *cluster) forgetFormerNodes() {
+	for _, h := range c.members() {
+		p := h.process()
+		if p == nil {
+			continue
+		}
+		for _, former := range without(c.hosts, c.members()...) {
+			if slices.Contains(p.Server.Cluster.Status().Failed, former.name) && p.Server.Cluster.Forget(former.name) == nil {
+				c.log.notef("tell %v to forget %v", h, former)
+			}
+		}
+	}
+}
+
 func (c *cluster) moveLeaders(*host) {
 	if h := oneOf(c.rand, c.members()...); len(c.soundMajority()) == len(c.members()) {
 		c.log.notef("move the leaders to %v", h)

@@ -175,8 +175,11 @@ func (c *cluster) stopIfAllowed(h *host) (stopped bool) {
 func (c *cluster) checkHealed() {
 	const limit = 90 * time.Second
 	began := time.Now()
-	calm := func() bool { return c.allReady() && len(c.survey().calm) == len(c.members()) }
-	if c.within(limit, func() bool { return c.load.jobRanSince(began) && calm() }) {
+	healed := func() bool {
+		c.forgetFormerNodes()
+		return c.load.jobRanSince(began) && c.allReady() && len(c.survey().calm) == len(c.members())
+	}
+	if c.within(limit, healed) {
 		return
 	}
 	if c.load.jobRanSince(began) {
