@@ -17,16 +17,16 @@ const settleTime = 5 * time.Second
 // rely on it, only if the node has data and the list has settled, or if the node has made
 // updates as the only node.
 type readiness struct {
-	isFinal      bool
-	startedAlone bool      // Config.Peers has only this node
-	hasBasis     bool      // the node has caught up with a peer, or has been alone for settleTime
-	hasSettled   bool      // the node has been up to date with a settled list
-	settlesAt    time.Time // zero if the list is that of Config.Peers, and has other nodes
+	isFinal    bool
+	isFirst    bool      // the node was alone in Config.Peers and in its first list, and no peer has shown data
+	hasBasis   bool      // the node has caught up with a peer, or has been alone for settleTime
+	hasSettled bool      // the node has been up to date with a settled list
+	settlesAt  time.Time // zero if the list is that of Config.Peers, and has other nodes
 }
 
 func newReadiness(alone bool) readiness {
 	if alone { // SetPeers may be about to add the others
-		return readiness{startedAlone: true, settlesAt: time.Now().Add(settleTime)}
+		return readiness{settlesAt: time.Now().Add(settleTime)}
 	}
 	return readiness{}
 }
@@ -45,8 +45,10 @@ func (r *readiness) noteCaughtUp(peerIsReady bool) {
 // longer, set gossip.Config.MinMembers above the number of nodes that start at the same time. While a
 // node has no data, each new peer makes it unready until it has asked that peer.
 //
-// A node whose Config.Peers has only its own name is ready while it has no peers. Any other node waits
-// for a peer, even if it has a Storage. All other methods also work on a node that is not ready.
+// A node whose Config.Peers has only its own name is ready until SetPeers gives it a peer, and stays
+// ready if it has made an update by then. If its first list from SetPeers had no other node either, it
+// is ready again when its peers have left without showing any data. Any other node waits for a peer,
+// even if it has a Storage. All other methods also work on a node that is not ready.
 func (s *Store[S]) Ready(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -88,7 +90,8 @@ func (s *Store[S]) updateReadiness() {
 	s.progress.Announce()
 }
 
-func (s *Store[S]) isOnlyNode() bool { return s.readiness.startedAlone && len(s.peers) == 0 }
+// isOnlyNode tells the first node of a cluster from a new one that is cut off from its peers.
+func (s *Store[S]) isOnlyNode() bool { return s.alone || s.readiness.isFirst && len(s.peers) == 0 }
 
 // hasData reports whether this node has an update or a deletion.
 func (s *Store[S]) hasData() bool { return len(s.history.cursors) > 0 }

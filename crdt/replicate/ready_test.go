@@ -75,12 +75,44 @@ func TestNodeThatStartsAloneWaitsForThePeersThatItGets(t *testing.T) {
 	runSets(t, func(c sets) {
 		c.config.Peers = []string{"a"}
 		c.start("a")
+		c.setPeers("a")
 		c.NoError(c.Join("b").Close())
 		c.NoError(c.nodes["a"].SetPeers([]string{"a", "b"}))
 		c.ErrorContains(c.nodes["a"].Ready(c.within(time.Minute)), `calling "b"`)
 		c.setPeers("a")
 		c.True(c.nodes["a"].Status().Ready)
 	})
+}
+
+func TestNewNodeThatLosesItsPeersBeforeItHasTheDataIsNotReady(t *testing.T) {
+	for name, test := range map[string]struct {
+		firstList []string
+		copying   time.Duration
+	}{
+		"before the first answer":          {[]string{"a", "b"}, 0},
+		"during the copy":                  {[]string{"a", "b"}, time.Second},
+		"during the copy, after a mistake": {[]string{"b"}, time.Second},
+	} {
+		runSets(t, func(c sets) {
+			c.config.Peers, c.config.HistoryBytes = []string{"a"}, 1<<10
+			c.start("a")
+			c.add("a", "large", kilobytes(500)...)
+			c.Wait()
+			c.Link("a", "b").Set(sim.Faults{Bandwidth: 200_000, Delay: sim.Constant(time.Millisecond)})
+			c.config.Peers = []string{"b"}
+			c.start("b")
+			b := c.nodes["b"]
+			c.NoError(b.SetPeers(test.firstList))
+			c.setPeers("a", "b")
+			c.sleep(test.copying)
+			c.NoError(b.SetPeers([]string{"b"}))
+			c.Error(b.Ready(c.within(10*time.Second)), name)
+
+			c.setPeers("a", "b")
+			c.NoError(b.Ready(c.within(time.Minute)), name)
+			c.Len(c.elements("b", "large"), 500, name)
+		})
+	}
 }
 
 func TestCostOfAReplicaName(t *testing.T) {
