@@ -128,12 +128,13 @@ func (p *peer) drop(ctx context.Context, kind requestKind, keys keySet, began ti
 	isInvalidation := keys.all || len(keys.list) > 0
 	p.cache.mu.Lock()
 	missed := p.missed
+	var owed keySet
 	if missed > p.madeUp {
-		kind, keys = dropEntries, p.missedKeys().union(keys)
+		kind, owed = dropEntries, p.missedKeys()
 	}
 	p.cache.mu.Unlock()
 
-	err := p.sendKeys(ctx, kind, keys)
+	err := p.sendKeys(ctx, kind, owed.union(keys)) // sorts, so it must not hold up other calls
 
 	p.cache.mu.Lock()
 	defer p.cache.mu.Unlock()
