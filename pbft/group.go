@@ -22,6 +22,7 @@ type Group struct {
 	Members map[string]ed25519.PublicKey
 	// Clients has the further keys that may propose and query. The names are only labels. To
 	// change it, restart the members one by one. Use a new key when all members have it.
+	// Count on a withdrawal only when no member lists the key any more.
 	Clients map[string]ed25519.PublicKey
 }
 
