@@ -18,7 +18,9 @@ type Config struct {
 	Load func(ctx context.Context, key string) ([]byte, error)
 	// LoadWithTTL replaces Load for values that have a lifetime of their own, such as tokens. Its ttl
 	// takes the place of TTL for this value, and is cut to TTL if it is longer. A ttl of 0 or less
-	// means that the value has expired, so the next Get loads it again. With an error, ttl is ignored.
+	// means that the value has expired, so the next Get loads it again. If that load fails, StaleOnError
+	// applies as to any expired value, counted from when the first load began. To keep a value from being
+	// used at all, return an error. With an error, ttl is ignored.
 	LoadWithTTL func(ctx context.Context, key string) (value []byte, ttl time.Duration, err error)
 	// Save writes a value to the source. Only Set needs it.
 	Save func(ctx context.Context, key string, value []byte) error

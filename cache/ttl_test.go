@@ -43,6 +43,19 @@ func TestValueWithoutLifetimeIsLoadedEachTime(t *testing.T) {
 	}
 }
 
+func TestAgeIncludesTheWayFromTheOwner(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		c.get(c.a)
+		const delay = 500 * time.Millisecond
+		c.Hold("a", "c")
+		time.AfterFunc(delay, func() { c.Release("a", "c") })
+		item, err := c.c.Get(t.Context(), c.key)
+		require.NoError(t, err)
+		require.GreaterOrEqual(t, item.Age, loadTime+delay)
+		require.Less(t, item.Age, 2*loadTime+delay)
+	})
+}
+
 func TestTwoLoadFunctionsAreRefused(t *testing.T) {
 	_, err := cache.Start(cache.Config{Load: new(database).read, LoadWithTTL: new(service).load})
 	require.ErrorIs(t, err, cache.ErrInvalid)
