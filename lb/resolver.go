@@ -50,7 +50,8 @@ type DNS struct {
 
 // Resolve looks up the backends. If it looks for both kinds of addresses, it returns an error if the
 // query for IPv4 fails temporarily. It ignores a failure of the query for IPv6, which some name servers
-// never answer. A [Watcher] ignores that failure only while the Balancer has no IPv6 address.
+// never answer. A [Watcher] ignores no failure, not even a refusal, of the query for a kind of address
+// that the Balancer has.
 func (d DNS) Resolve(ctx context.Context) ([]Backend, error) { return d.resolve(ctx, nil) }
 
 // resolve looks up the backends that will replace the present ones.
@@ -59,7 +60,7 @@ func (d DNS) resolve(ctx context.Context, present []Backend) ([]Backend, error) 
 	if d.Service != "" {
 		return d.resolveSRV(ctx, resolver)
 	}
-	addresses, err := d.lookUpAddresses(ctx, resolver, slices.ContainsFunc(present, isIPv6))
+	addresses, err := d.lookUpAddresses(ctx, resolver, present)
 	if err != nil {
 		return nil, err
 	}
@@ -74,6 +75,11 @@ func (d DNS) resolve(ctx context.Context, present []Backend) ([]Backend, error) 
 	return backends, nil
 }
 
+func isIPv4(b Backend) bool {
+	address, err := netip.ParseAddrPort(b.Name)
+	return err == nil && address.Addr().Is4()
+}
+
 func isIPv6(b Backend) bool {
 	address, err := netip.ParseAddrPort(b.Name)
 	return err == nil && address.Addr().Is6()
@@ -81,22 +87,23 @@ func isIPv6(b Backend) bool {
 
 // lookUpAddresses asks again for a kind of address that the answer lacks, because a net.Resolver
 // returns no error if only one of its two queries fails.
-func (d DNS) lookUpAddresses(ctx context.Context, resolver *net.Resolver, expectIPv6 bool) ([]netip.Addr, error) {
+func (d DNS) lookUpAddresses(ctx context.Context, resolver *net.Resolver, present []Backend) ([]netip.Addr, error) {
 	network := cmp.Or(d.Network, "ip")
 	addresses, err := resolver.LookupNetIP(ctx, network, d.Host)
 	if err != nil || network != "ip" {
 		return addresses, err
 	}
+	var isInUse bool // the missing kind of address
 	switch {
 	case !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Unmap().Is4() }):
-		network = "ip4"
-	case expectIPv6 && !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Unmap().Is6() }):
-		network = "ip6"
+		network, isInUse = "ip4", slices.ContainsFunc(present, isIPv4)
+	case slices.ContainsFunc(present, isIPv6) && !slices.ContainsFunc(addresses, func(a netip.Addr) bool { return a.Unmap().Is6() }):
+		network, isInUse = "ip6", true
 	default:
 		return addresses, nil
 	}
 	missing, err := resolver.LookupNetIP(ctx, network, d.Host)
-	if e, ok := callerror.Find[*net.DNSError](err); ok && e.Temporary() {
+	if e, ok := callerror.Find[*net.DNSError](err); ok && (e.Temporary() || isInUse && !e.IsNotFound) {
 		return nil, fmt.Errorf("query for %s addresses: %w", network, err)
 	}
 	return append(addresses, missing...), nil

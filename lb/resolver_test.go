@@ -22,10 +22,11 @@ import (
 
 // A nameServer answers DNS queries over in-memory connections.
 type nameServer struct {
-	mu   sync.Mutex
-	zone map[string][]any // netip.Addr or net.SRV, by "A name", "AAAA name" or "SRV name"
-	down bool             // answers SERVFAIL
-	wait sync.WaitGroup
+	mu      sync.Mutex
+	zone    map[string][]any // netip.Addr or net.SRV, by "A name", "AAAA name" or "SRV name"
+	down    bool             // answers SERVFAIL
+	refused uint16           // the type of query that gets REFUSED
+	wait    sync.WaitGroup
 }
 
 const (
@@ -81,6 +82,8 @@ func (s *nameServer) answer(conn net.Conn) error {
 	switch {
 	case s.down:
 		code = 2 // SERVFAIL
+	case kind == s.refused:
+		code, records = 5, nil // REFUSED
 	case !exists:
 		code = 3 // NXDOMAIN
 	}
@@ -197,6 +200,45 @@ func TestWatcherKeepsBackendsAfterFailedLookups(t *testing.T) {
 	s.set(map[string][]any{"A svc.test.": addresses("10.0.0.3")})
 	w.Refresh()
 	require.Eventually(t, func() bool { return slices.Equal(sortedNames(b), []string{"10.0.0.3:80"}) }, 10*time.Second, time.Millisecond)
+}
+
+func TestWatcherTellsARefusalFromAMissingRecord(t *testing.T) {
+	ip4, ip6 := addresses("10.0.0.1"), addresses("fd00::1")
+	both := map[string][]any{"A svc.test.": ip4, "AAAA svc.test.": ip6}
+	onlyIPv6 := map[string][]any{"AAAA svc.test.": ip6}
+	for name, c := range map[string]struct {
+		before, after map[string][]any
+		refused       uint16
+		backends      int
+		fails         bool
+	}{
+		"IPv4 is refused":        {both, both, typeA, 2, true},
+		"IPv6 is refused":        {both, both, typeAAAA, 2, true},
+		"IPv4 is removed":        {both, onlyIPv6, 0, 1, false},
+		"unused IPv4 is refused": {onlyIPv6, onlyIPv6, typeA, 1, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := &nameServer{zone: c.before}
+			b := newBalancer(t, lb.Config{})
+			w, err := lb.StartWatcher(b, lb.ResolveConfig{Resolver: lb.DNS{Host: "svc.test.", Port: 80, Resolver: s.resolver(t)}, Interval: time.Hour})
+			require.NoError(t, err)
+			defer w.Close()
+			require.NoError(t, w.Wait(t.Context()))
+			first, _ := w.Last()
+
+			s.mu.Lock()
+			s.zone, s.refused = c.after, c.refused
+			s.mu.Unlock()
+			w.Refresh()
+			require.Eventually(t, func() bool {
+				success, err := w.Last()
+				return err != nil || success.After(first)
+			}, 10*time.Second, time.Millisecond)
+			_, err = w.Last()
+			require.Equal(t, c.fails, err != nil, "error: %v", err)
+			require.Len(t, sortedNames(b), c.backends)
+		})
+	}
 }
 
 // A resolverFunc is a function that implements lb.Resolver.
