@@ -12,8 +12,8 @@
 //	err = carts.View(ctx, "ann", func(s *crdt.ORSet[string]) { n = s.Len() })
 //
 // A [Store] holds values of one type. It suits up to about 50 nodes, each of which has all values
-// in memory. The example of [Store.SetPeers] takes the peers from package gossip, for a service of
-// one or many replicas. The other examples show feature flags, presence and counters.
+// in memory. The example of [Store.SetPeers] takes the peers from package gossip. The other examples
+// show feature flags, presence and counters.
 //
 // # Guarantees
 //
@@ -31,6 +31,10 @@
 //   - There is no order between names, and there are no transactions.
 //   - Delete wins against the updates of nodes that have not heard of it. So call Ready before the
 //     first update.
+//   - Ready does not prove that a missing value was never set, because the nodes that have it may be
+//     out of reach. So keep defaults in the program, and do not write one because View finds nothing.
+//   - If the peers come from gossip, give it several seeds, unless the service has only one replica. A
+//     node that is the only seed is ready at once after a restart, without the data of the others.
 //   - Deleted names count toward Config.MaxValues for ever. Put short-lived keys into a crdt.ORMap.
 //   - Without a Storage, a node has a new replica name after each start. With one, that happens only
 //     if it makes its first update before all peers have answered. Each replica name stays in every

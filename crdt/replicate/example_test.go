@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/parley-go/parley/crdt"
@@ -53,24 +54,6 @@ func Example() {
 	// values: 1 behind a peer: false
 }
 
-// startStore returns a Store that is ready, and whose peers follow gossip until the Store or the
-// cluster is closed. It works for the only replica of a service, and for one of many.
-func startStore[S crdt.State[S]](ctx context.Context, newValue func(string) S, config replicate.Config, cluster *gossip.Cluster) *replicate.Store[S] {
-	check(cluster.Ready(ctx))
-	config.Peers = []string{config.Transport.Local()} // this node may be the only one
-	store := must(replicate.Start(newValue, config))
-	check(store.SetPeers(namesOf(slices.Collect(cluster.Members()))))
-	go func() {
-		for members := range cluster.Views(ctx, "") {
-			if store.SetPeers(namesOf(members)) != nil {
-				return
-			}
-		}
-	}()
-	check(store.Ready(ctx))
-	return store
-}
-
 func namesOf(members []gossip.Member) (names []string) {
 	for _, member := range members {
 		names = append(names, member.Name)
@@ -78,39 +61,39 @@ func namesOf(members []gossip.Member) (names []string) {
 	return names
 }
 
-// The peers follow gossip. The first replica is ready alone, and the second one once it has the data.
+// The peers follow gossip. All nodes have the same seeds, at least two, so that a restarted seed waits
+// for the others. A new cluster is ready after 5 seconds.
 func ExampleStore_SetPeers() {
 	ctx, network := context.Background(), mem.NewNetwork()
+	var running sync.WaitGroup
 	for _, name := range []string{"a", "b"} {
 		t := must(network.Join(name))
 		defer t.Close()
-		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a"}}))
+		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a", "b"}}))
 		defer cluster.Close()
-
-		check(cluster.Ready(ctx))
 		// With its own name in Peers, the node is ready without peers if gossip lists no other.
 		starts := must(replicate.Start(crdt.NewGCounter, replicate.Config{Transport: t, Service: "starts", Peers: []string{name}}))
 		defer starts.Close()
-		check(starts.SetPeers(namesOf(slices.Collect(cluster.Members()))))
-		go func() {
-			for members := range cluster.Views(ctx, "") {
-				if starts.SetPeers(namesOf(members)) != nil {
-					return
-				}
-			}
-		}()
-		check(starts.Ready(ctx))
 
-		check(starts.Update(ctx, "all", func(n *crdt.GCounter) { n.Add(1) }))
-		check(starts.View(ctx, "all", func(n *crdt.GCounter) { fmt.Println(name, "is start", n.Value()) }))
+		running.Go(func() { // only because both nodes share this process
+			check(cluster.Ready(ctx))
+			check(starts.SetPeers(namesOf(slices.Collect(cluster.Members()))))
+			go func() {
+				for members := range cluster.Views(ctx, "") {
+					if starts.SetPeers(namesOf(members)) != nil {
+						return
+					}
+				}
+			}()
+			check(starts.Ready(ctx))
+			check(starts.Update(ctx, "all", func(n *crdt.GCounter) { n.Add(1) }))
+		})
 	}
-	// Output:
-	// a is start 1
-	// b is start 2
+	running.Wait()
 }
 
-// Feature flags: any node sets a flag, and the latest write wins. startStore does what the example
-// of SetPeers shows.
+// Feature flags: any node sets a flag, and the latest write wins. The default is in the program. No
+// node writes it to the Store, where it would replace a setting that the node has not heard of.
 func Example_featureFlags() {
 	type Rollout struct {
 		Percent int
@@ -122,38 +105,41 @@ func Example_featureFlags() {
 	for _, name := range []string{"a", "b"} {
 		t := must(network.Join(name))
 		defer t.Close()
-		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a"}}))
-		defer cluster.Close()
-		flags := startStore(ctx, crdt.NewLWWRegister[Rollout], replicate.Config{Transport: t, Service: "flags"}, cluster)
-		defer flags.Close()
-		if errors.Is(flags.View(ctx, "new-checkout", func(flag) {}), replicate.ErrNotFound) {
-			fmt.Println(name, "sets the default")
-			check(flags.Update(ctx, "new-checkout", func(f flag) {
-				f.Set(clock.Now(), Rollout{Percent: 10, Regions: []string{"eu"}})
-			}))
+		nodes[name] = must(replicate.Start(crdt.NewLWWRegister[Rollout], replicate.Config{
+			Transport: t, Service: "flags", Peers: []string{"a", "b"}, // or see SetPeers
+		}))
+		defer nodes[name].Close()
+	}
+	a, b := nodes["a"], nodes["b"]
+	check(a.Ready(ctx))
+	check(b.Ready(ctx))
+
+	rolloutOf := func(name string) Rollout {
+		rollout := Rollout{Percent: 10, Regions: []string{"eu"}} // the default
+		err := b.View(ctx, name, func(f flag) { rollout, _ = f.Get() })
+		if !errors.Is(err, replicate.ErrNotFound) {
+			check(err)
 		}
-		nodes[name] = flags
+		return rollout
+	}
+	fmt.Println("default:", rolloutOf("new-checkout"))
+
+	check(a.Update(ctx, "new-checkout", func(f flag) { // an operator sets the flag
+		f.Set(clock.Now(), Rollout{Percent: 50, Regions: []string{"eu", "us"}})
+	}))
+	check(a.Wait(ctx, 1))
+	for name := range b.Changes(ctx) { // may name a value again that has not changed
+		fmt.Println(name, rolloutOf(name))
+		break // a service goes on
 	}
 
-	var shown Rollout
-	for name := range nodes["b"].Changes(ctx) { // may name a value again that has not changed
-		var rollout Rollout
-		err := nodes["b"].View(ctx, name, func(f flag) { rollout, _ = f.Get() })
-		if errors.Is(err, replicate.ErrNotFound) {
-			fmt.Println(name, "was deleted")
-			break
-		}
-		check(err)
-		if rollout.Percent != shown.Percent {
-			shown = rollout
-			fmt.Println(name, rollout)
-			check(nodes["a"].Delete(ctx, name))
-		}
-	}
+	check(a.Delete(ctx, "new-checkout"))
+	check(a.Wait(ctx, 1))
+	fmt.Println("deleted:", rolloutOf("new-checkout"))
 	// Output:
-	// a sets the default
-	// new-checkout {10 [eu]}
-	// new-checkout was deleted
+	// default: {10 [eu]}
+	// new-checkout {50 [eu us]}
+	// deleted: {10 [eu]}
 }
 
 type users = *crdt.ORSet[string]
@@ -179,20 +165,26 @@ func (s *sweeper) sweep(ctx context.Context, presence *replicate.Store[users], m
 
 // Presence: each node has a set of its users, which is shown while gossip lists the node. A node
 // deletes its set before it leaves. The set of a failed node stays for a day, so its users are back
-// after a false alarm. startStore does what the example of SetPeers shows.
+// after a false alarm.
 func Example_presence() {
 	ctx, network := context.Background(), mem.NewNetwork()
 	nodes, clusters := map[string]*replicate.Store[users]{}, map[string]*gossip.Cluster{}
-	for _, n := range []struct{ name, user string }{{"a", "ann"}, {"b", "ben"}} {
-		t := must(network.Join(n.name))
+	names := []string{"a", "b"}
+	for _, name := range names {
+		t := must(network.Join(name))
 		defer t.Close()
-		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a"}}))
-		defer cluster.Close()
-		presence := startStore(ctx, crdt.NewORSet[string], replicate.Config{Transport: t, Service: "presence"}, cluster)
-		defer presence.Close()
-		check(presence.Delete(ctx, n.name)) // the users from before a restart
-		check(presence.Update(ctx, n.name, func(s users) { s.Add(n.user) }))
-		nodes[n.name], clusters[n.name] = presence, cluster
+		clusters[name] = must(gossip.Start(gossip.Config{Transport: t, Seeds: names}))
+		defer clusters[name].Close()
+		nodes[name] = must(replicate.Start(crdt.NewORSet[string], replicate.Config{
+			Transport: t, Service: "presence", Peers: names, // or see SetPeers
+		}))
+		defer nodes[name].Close()
+	}
+	for name, user := range map[string]string{"a": "ann", "b": "ben"} {
+		check(clusters[name].Ready(ctx))
+		check(nodes[name].Ready(ctx))
+		check(nodes[name].Delete(ctx, name)) // the users from before a restart
+		check(nodes[name].Update(ctx, name, func(s users) { s.Add(user) }))
 	}
 	check(nodes["b"].Update(ctx, "crashed", func(s users) { s.Add("cem") })) // stands for a failed node
 	check(nodes["b"].Wait(ctx, 1))

@@ -40,6 +40,10 @@ func (r *readiness) noteCaughtUp(peerIsReady bool) {
 // is none, as in a new cluster, it waits until the node has caught up with all peers that answer, at
 // least one. If ctx ends first, the error says what has failed.
 //
+// A peer that does not answer may be the only one with data. New nodes with a fixed Config.Peers then
+// catch up with each other, and are ready without that data. To rule that out, list only nodes with
+// data in the Peers of a new node, and add the others with SetPeers after Ready.
+//
 // New nodes may hear of each other before they hear of the nodes with data. So without such a peer, a
 // node also waits until SetPeers has added no name for 5 seconds. If the list may be incomplete for
 // longer, set gossip.Config.MinMembers above the number of nodes that start at the same time. While a

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -159,4 +160,49 @@ func (s *service) checkPod(p *pod, period string, want uint64) {
 	s.LessOrEqual(size, 4*(len(p.name)+16))
 	s.LessOrEqual(p.store.Stats().HistoryBytes, 1<<10)
 	s.NoError(p.store.View(s.ctx, period, func(n *crdt.GCounter) { s.Equal(want, n.Value(), p.name) }))
+}
+
+// startStore returns a Store that is ready, and whose peers follow gossip until the Store or the
+// cluster is closed. It does what the example of SetPeers shows.
+func startStore[S crdt.State[S]](ctx context.Context, newValue func(string) S, config replicate.Config, cluster *gossip.Cluster) *replicate.Store[S] {
+	check(cluster.Ready(ctx))
+	config.Peers = []string{config.Transport.Local()} // this node may be the only one
+	store := must(replicate.Start(newValue, config))
+	check(store.SetPeers(namesOf(slices.Collect(cluster.Members()))))
+	go func() {
+		for members := range cluster.Views(ctx, "") {
+			if store.SetPeers(namesOf(members)) != nil {
+				return
+			}
+		}
+	}()
+	check(store.Ready(ctx))
+	return store
+}
+
+// The example has no Output, because it would wait 5 seconds of real time. It panics at any error.
+func TestExampleOfSetPeersRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { require.NotPanics(t, ExampleStore_SetPeers) })
+}
+
+func TestRestartedSeedHasTheDataWhenItIsReady(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		start := func(node *sim.Transport) *replicate.Store[*crdt.GCounter] {
+			ctx := node.Context()
+			cluster := must(gossip.Start(gossip.Config{Transport: node, Seeds: []string{"a", "b"}}))
+			context.AfterFunc(ctx, func() { cluster.Close() })
+			store := startStore(ctx, crdt.NewGCounter, replicate.Config{Transport: node, Service: "test"}, cluster)
+			context.AfterFunc(ctx, func() { store.Close() })
+			return store
+		}
+		a, b := w.Join("a"), w.Join("b")
+		var starting sync.WaitGroup
+		starting.Go(func() { start(a) })
+		check(start(b).Update(b.Context(), "x", func(n *crdt.GCounter) { n.Add(1) }))
+		starting.Wait()
+
+		w.Crash("a")
+		restarted := start(w.Restart("a", nil))
+		require.Equal(w.T(), []string{"x"}, slices.Collect(restarted.Names()))
+	})
 }
