@@ -38,6 +38,9 @@
 //     corrected. Apply does not learn the sender. If rights differ, put a signature into the command.
 //   - A panic in Query becomes the error of that query. An answer that differs between members
 //     also fails the other requests of its batch. Start runs the queries in the log again.
+//   - Query must not wait, not even for its context. Unlike in raft, that context ends only at Close,
+//     because a deadline would make the members differ. A Query that does not return stops the group,
+//     also after a restart, until Query is corrected.
 //   - Its state at Start must be the same on all members and at every Start, usually empty. A
 //     raft.DurableStateMachine is refused. A snapshot can have 16 GiB at most.
 //
