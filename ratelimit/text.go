@@ -76,7 +76,8 @@ func (l LimitText) MarshalText() ([]byte, error) {
 	return []byte(l.Limit().String()), nil
 }
 
-// UnmarshalText reads a text as [Limit.Set] does. An empty text is the zero value, which New refuses.
+// UnmarshalText reads a text as [Limit.Set] does. An empty text is the zero value. New refuses that
+// value, but NewKeyed takes it for its default of 100 events a second.
 func (l *LimitText) UnmarshalText(text []byte) error {
 	if len(text) == 0 {
 		*l = LimitText{}
