@@ -8,35 +8,51 @@ import (
 )
 
 // reverify runs on a goroutine of its own, because the user's callbacks may be slow. It ends the
-// connection when the node no longer trusts the certificate of the peer.
+// connection when the node no longer trusts the certificate of the peer. That takes two failures in
+// a row, because one may come from a half-written file or a passing error of a callback.
 func (s *stream) reverify() {
 	c, t := s.conn, s.conn.t
 	peer := verifiedPeer{state: s.socket.tls.ConnectionState(), usage: x509.ExtKeyUsageClientAuth}
-	info := &tls.ClientHelloInfo{ServerName: peer.state.ServerName}
+	// GetConfigForClient may tell by Conn which side it is asked for.
+	info := &tls.ClientHelloInfo{ServerName: peer.state.ServerName, Conn: s.socket.raw}
 	if c.dialled {
-		peer.usage, info.ServerName = x509.ExtKeyUsageServerAuth, c.peer.name
+		peer.usage, info = x509.ExtKeyUsageServerAuth, &tls.ClientHelloInfo{ServerName: c.peer.name}
 	}
-	ticker := time.NewTicker(t.config.KeepAlive)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ticker.C:
-		case <-c.done:
-			return
-		}
-		config, err := t.tls.current(info)
-		if err != nil {
-			continue // says nothing about the peer; new connections report it
-		}
-		err = peer.verify(config, s.socket.verifiedAt)
-		if err == nil {
-			err = s.socket.checkName(c.peer.name, t.config.VerifyName)
+	secondLook := t.config.KeepAlive / 10
+	for c.pause(t.config.KeepAlive - secondLook) {
+		err := s.checkTrust(&peer, info)
+		if err != nil && c.pause(secondLook) {
+			err = s.checkTrust(&peer, info)
 		}
 		if err != nil {
 			t.config.Logger.Warn("peer is no longer trusted", "node", t.name, "peer", c.peer.name, "error", err)
 			c.fail(fmt.Errorf("the peer is no longer trusted: %w", err))
 			return
 		}
+	}
+}
+
+// checkTrust returns an error if the current configuration refuses the peer.
+func (s *stream) checkTrust(peer *verifiedPeer, info *tls.ClientHelloInfo) error {
+	t := s.conn.t
+	config, err := t.tls.current(info)
+	if err != nil {
+		return nil // says nothing about the peer; new connections report it
+	}
+	err = peer.verify(config, s.socket.verifiedAt)
+	if err != nil {
+		return err
+	}
+	return s.socket.checkName(s.conn.peer.name, t.config.VerifyName)
+}
+
+// pause waits for a time. It returns false if the connection ends before.
+func (c *conn) pause(d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-c.done:
+		return false
 	}
 }
 

@@ -181,6 +181,49 @@ func TestOpenConnectionsOutlastExpiryRenewalAndBrokenFiles(t *testing.T) {
 	})
 }
 
+func TestOneFailedCheckEndsNoConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network pipeNetwork
+		var failsNext atomic.Bool
+		c := newCluster(t, mutualTLS)
+		config := issueTLS(t, c.authority, "node")
+		config.VerifyConnection = func(tls.ConnectionState) error {
+			if failsNext.Swap(false) {
+				return errors.New("the list of withdrawn certificates is being written")
+			}
+			return nil
+		}
+		node := c.join("node", network.attach("node", tcp.Config{TLS: config}))
+		peer := c.join("peer", network.attach("peer", tcp.Config{}))
+		require.NoError(t, call(t, peer, "node"))
+		for range 2 {
+			failsNext.Store(true)
+			time.Sleep(11 * time.Second)
+			require.False(t, failsNext.Load())
+			require.True(t, peerStats(node, "peer").Up)
+		}
+	})
+}
+
+func TestAcceptedConnectionIsVerifiedAgainWithItsOwnConfiguration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network pipeNetwork
+		c := newCluster(t, mutualTLS)
+		accepting := issueTLS(t, c.authority, "node")
+		dialling := issueTLS(t, newCluster(t, mutualTLS).authority, "node")
+		config := &tls.Config{GetConfigForClient: func(info *tls.ClientHelloInfo) (*tls.Config, error) {
+			if info.Conn != nil {
+				return accepting, nil
+			}
+			return dialling, nil
+		}}
+		node := c.join("node", network.attach("node", tcp.Config{TLS: config}))
+		require.NoError(t, call(t, c.join("peer", network.attach("peer", tcp.Config{})), "node"))
+		time.Sleep(11 * time.Second)
+		require.True(t, peerStats(node, "peer").Up)
+	})
+}
+
 func TestCertificateSaysWhatAPeerWould(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // the clock begins on 1 January 2000
 		var network pipeNetwork
