@@ -32,13 +32,15 @@ type conn struct {
 	ready        chan struct{} // closed when small is connected
 	done         chan struct{} // closed when the connection has failed or was closed
 
-	calls       callTable                       // made by this node; only if dialled
-	requests    requestQueue                    // of the peer; only if not dialled
-	replying    atomic.Int64                    // bytes of responses that are about to be queued
-	lastDropped atomic.Pointer[droppedResponse] // nil once there is room for it
+	calls         callTable                       // made by this node; only if dialled
+	requests      requestQueue                    // of the peer; only if not dialled
+	replying      atomic.Int64                    // bytes of responses that are about to be queued
+	lastDropped   atomic.Pointer[droppedResponse] // nil once there is room for it
+	bufferWritten chan struct{}                   // 1 slot; wakes one request that waits for room
 
 	// One-way messages of one service must stay in order. So a service that has sent a
-	// large message sends all later ones on the large stream, too.
+	// large message sends all later ones on the large stream, too. The node that
+	// has accepted the connection notes here which services have had a large response.
 	servicesOnLargeStream map[string]bool // the names of these services; guarded by small.queue.mu
 	sentOnSmall           uint64          // messages sent on the small stream; guarded by small.queue.mu
 	// Each message on the large stream says how many messages were sent on the small stream
@@ -57,6 +59,7 @@ func newConn(p *peer, dialled bool, id connID) *conn {
 	c := &conn{
 		t: p.t, peer: p, dialled: dialled, id: id,
 		ready: make(chan struct{}), done: make(chan struct{}),
+		bufferWritten:         make(chan struct{}, 1),
 		wakeLarge:             make(chan struct{}, 1),
 		servicesOnLargeStream: map[string]bool{},
 	}

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"sync/atomic"
 
+	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -73,6 +74,7 @@ func (s *stream) write() {
 			rest = rest[n:]
 		}
 		s.queue.wrote(b)
+		wait.Wake(s.conn.bufferWritten)
 	}
 }
 
