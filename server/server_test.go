@@ -246,6 +246,15 @@ func TestAllowAndVerifyNameReachTheTransport(t *testing.T) {
 	require.ErrorIs(t, err, transport.ErrDenied)
 }
 
+func TestMaxMemoryReachesTheTransport(t *testing.T) {
+	t.Parallel()
+	config := configure(t, "-name", "a", "-voters", "a", "-plaintext")
+	config.MaxMemory = 1
+	_, err := server.Start(config)
+	require.ErrorIs(t, err, tcp.ErrInvalid)
+	require.ErrorContains(t, err, "MaxMemory")
+}
+
 func TestMistakesAreErrorsAtTheStart(t *testing.T) {
 	t.Parallel()
 	running := startAlone(t)
