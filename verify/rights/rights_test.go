@@ -1,5 +1,5 @@
-// Package rights checks the table of SECURITY.md for the protocols that do not tell members from
-// clients. Packages raft and raft/lease have tests of their own.
+// Package rights checks the table of SECURITY.md, which says what a non-member can do in each
+// protocol. Packages raft and raft/lease have tests of their own.
 package rights
 
 import (
@@ -61,7 +61,9 @@ func TestOnlyAllowStopsANonMember(t *testing.T) {
 			require.Error(t, err)
 			peers := member.Stats().Peers
 			require.NotZero(t, peers[len(peers)-1].Denied)
-			t.Logf("%d refusals: %v", peers[len(peers)-1].Denied, err)
+			if name != "gossip: join" { // a node does not learn what has become of a one-way message
+				require.ErrorIs(t, err, transport.ErrDenied)
+			}
 		})
 	}
 }
@@ -151,12 +153,14 @@ func takeTokens(ctx context.Context, t *testing.T, member, other transport.Trans
 	}
 	start(member)
 	limiter := start(other)
-	for ctx.Err() == nil { // an owner that has just started grants nothing for a moment
+	for { // an owner that has just started grants nothing for a moment
 		decision, err := limiter.Take(ctx, "key", 1)
-		if err == nil && decision.Allowed {
+		if decision.Allowed {
 			return nil
+		}
+		if errors.Is(err, transport.ErrDenied) || ctx.Err() != nil {
+			return errors.Join(err, ctx.Err())
 		}
 		<-time.After(10 * time.Millisecond)
 	}
-	return ctx.Err()
 }
