@@ -22,26 +22,33 @@ func TestUnreadResponsesInAProcessOf512MiB(t *testing.T) {
 	if raceEnabled {
 		t.Skip("the race detector needs more memory")
 	}
-	if !*capped {
-		child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-capped")
-		child.Env = append(os.Environ(), "GOMAXPROCS=2", "GOGC=100") // the stack of each thread counts, too
-		output, err := child.CombinedOutput()
-		require.NoError(t, err, "%.5000s", output)
-		t.Logf("%s", output)
-		return
-	}
-	require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_DATA, &syscall.Rlimit{Cur: 512 << 20, Max: 512 << 20}))
 	run := func(name string, peers, calls int, together bool) {
 		t.Run(name, func(t *testing.T) {
+			if !*capped {
+				runInCappedProcess(t)
+				return
+			}
+			require.NoError(t, syscall.Setrlimit(syscall.RLIMIT_DATA, &syscall.Rlimit{Cur: 512 << 20, Max: 512 << 20}))
 			leaveResponsesUnread(t, peers, calls, together)
 			status, err := os.ReadFile("/proc/self/status")
 			require.NoError(t, err)
-			t.Logf("peak so far: %s", regexp.MustCompile(`VmHWM.*`).Find(status))
+			t.Logf("%s", regexp.MustCompile(`VmHWM.*|VmData.*`).FindAll(status, -1))
 		})
 	}
 	run("one peer", 1, 8192, false)
 	run("handlers that return together", 1, 8192, true)
 	run("32 peers", 32, 256, false)
+}
+
+// runInCappedProcess runs a test in a process of its own, because the limit also counts the
+// address space that earlier tests have left behind.
+func runInCappedProcess(t *testing.T) {
+	t.Parallel()
+	child := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.v", "-capped")
+	child.Env = append(os.Environ(), "GOMAXPROCS=2", "GOGC=100") // the stack of each thread counts, too
+	output, err := child.CombinedOutput()
+	require.NoError(t, err, "%.5000s", output)
+	t.Logf("%s", output)
 }
 
 func leaveResponsesUnread(t *testing.T, peers, calls int, together bool) {
@@ -54,7 +61,11 @@ func leaveResponsesUnread(t *testing.T, peers, calls int, together bool) {
 		}
 		if together {
 			<-allStarted
-			return shared, nil // no limit of the node covers what running handlers allocate
+		}
+		// No limit of the node covers what running handlers allocate. On a busy machine, hundreds
+		// of them outrun the garbage collector.
+		if together || peers > 1 {
+			return shared, nil
 		}
 		return make([]byte, 1<<20), nil
 	})
