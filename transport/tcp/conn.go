@@ -36,6 +36,7 @@ type conn struct {
 	requests      requestQueue                    // of the peer; only if not dialled
 	replying      atomic.Int64                    // bytes of responses that are about to be queued
 	lastDropped   atomic.Pointer[droppedResponse] // nil once there is room for it
+	waiting       atomic.Int64                    // requests that wait for room
 	bufferWritten chan struct{}                   // 1 slot; wakes one request that waits for room
 
 	// One-way messages of one service must stay in order. So a service that has sent a

@@ -43,11 +43,12 @@
 // quarters. A peer that keeps up always has room for small messages and a few small calls.
 //
 // Past the limit, Send and Call return ErrOverflow at once, and the node refuses requests with
-// ErrOverflow and drops large messages. While many responses wait for a peer, its next requests
-// wait before their handlers start. They get ErrOverflow if the peer reads nothing for 250 to
-// 500 ms. If a handler has run and its response has no room, the call fails with ErrUnreachable,
-// as if the connection had been lost. That happens if the running handlers of one peer together
-// return more than its share, so raise MaxMemory for such a load. Each error names the limit.
+// ErrOverflow and drops large messages. While many responses wait for a peer, up to 512 of its
+// requests wait before their handlers start. They get ErrOverflow if the peer reads nothing for
+// 250 to 500 ms. If a handler has run and its response has no room, the call fails with
+// ErrUnreachable, as if the connection had been lost. That happens if the running handlers of one
+// peer together return more than its share, so raise MaxMemory for such a load. Each error names
+// the limit.
 //
 // The limit does not cover what handlers allocate, or the buffers of the connections. Those take
 // about 100 KiB for each connection, and up to 1.5 MiB while its peer does not read.

@@ -11,8 +11,12 @@ import (
 // memory, and drops a response only if the handlers that were running need more than the rest.
 // Requests wait for room and responses do not, because a response that waits holds memory, too.
 
-// readPatience is how long a request waits for room while its peer reads nothing.
-const readPatience = 250 * time.Millisecond
+const (
+	// readPatience is how long a request waits for room while its peer reads nothing.
+	readPatience = 250 * time.Millisecond
+	// maxWaiting is how many requests of one connection may wait for room. Each has a goroutine.
+	maxWaiting = 512
+)
 
 // A droppedResponse describes a response for which there was no room.
 type droppedResponse struct {
@@ -41,6 +45,11 @@ func (c *conn) answer(r *request) {
 // waitForRoom waits as long as the peer reads, and reports whether there is room then. Each written
 // buffer lets only one request pass, so that the handlers do not all start together.
 func (c *conn) waitForRoom(r *request) bool {
+	waiting := c.waiting.Add(1)
+	defer c.waiting.Add(-1)
+	if waiting > maxWaiting {
+		return false
+	}
 	backlog := c.large
 	if c.small.queue.reserved.Load() > c.large.queue.reserved.Load() {
 		backlog = c.small
@@ -60,7 +69,8 @@ func (c *conn) waitForRoom(r *request) bool {
 			before := written
 			written = backlog.writes.Load()
 			if written == before {
-				return c.expectsRoom(r.name)
+				// The refusals of other requests make room, but not for a peer that does not read.
+				return backlog.queue.reserved.Load() == 0 && c.expectsRoom(r.name)
 			}
 		}
 	}
