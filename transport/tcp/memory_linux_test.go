@@ -77,6 +77,8 @@ func leaveResponsesUnread(t *testing.T, peers, calls int, together bool) {
 	}
 	held := node.Stats().Memory
 	t.Logf("the node holds %d MiB", held>>20)
-	require.Greater(t, held, int64(8<<20))
+	for _, p := range node.Stats().Peers {
+		require.Greater(t, p.Overflows, uint64(calls/2), "each peer has reached the limit")
+	}
 	require.LessOrEqual(t, held, int64(96<<20))
 }
