@@ -1,7 +1,9 @@
 package gossip
 
 import (
+	"maps"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/internal/draw"
@@ -198,6 +200,16 @@ func (c *core) handleOtherCluster(from string, m *message) {
 	if m.kind == ping {
 		c.send(from, &message{kind: ack})
 	}
+}
+
+// nodesOfOtherClusters returns the sorted names of the nodes that handleOtherCluster has reported.
+func (c *core) nodesOfOtherClusters() (names []string) {
+	for _, name := range slices.Sorted(maps.Keys(c.refused)) {
+		if c.refused[name] == noticeOtherCluster {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // refuse reports that a message of a node was ignored, once for each node, so that no

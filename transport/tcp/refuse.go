@@ -2,6 +2,7 @@ package tcp
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/parley-go/parley/transport"
 )
@@ -18,6 +19,8 @@ func (r *streamReader) allows(f *incomingFrame) bool {
 	if t.config.Allow(p.name, r.service, f.kind != kindRequest) {
 		return true
 	}
+	now := time.Now()
+	p.count.deniedAt.Store(&now)
 	p.count.denied.Add(1)
 	return false
 }

@@ -46,7 +46,9 @@ type PeerStats struct {
 	// unhandled on this node. Messages that were lost in the network are not counted.
 	Overflows, Dropped uint64
 	// Denied counts the calls and messages of the peer that Config.Allow has refused.
-	Denied uint64
+	// RecentlyDenied says that the last of them came within the last minute.
+	Denied         uint64
+	RecentlyDenied bool
 	// Queued is the number of bytes that wait to be written. CallsInFlight is the number of
 	// calls that wait for a response.
 	Queued, CallsInFlight int
@@ -61,6 +63,7 @@ type counters struct {
 	bytesOut, bytesIn         atomic.Uint64
 	overflows, dropped        atomic.Uint64
 	denied                    atomic.Uint64
+	deniedAt                  atomic.Pointer[time.Time] // nil before the first refusal
 	rtt                       atomic.Int64
 }
 
@@ -110,6 +113,7 @@ func (f frameCounts) addTo(messages, requests, responses, bytes *atomic.Uint64) 
 }
 
 func (c *counters) stats(name string) PeerStats {
+	deniedAt := c.deniedAt.Load()
 	return PeerStats{
 		Name: name, RTT: time.Duration(c.rtt.Load()),
 		Connects: c.connects.Load(), DialFailures: c.dialFailures.Load(),
@@ -118,5 +122,6 @@ func (c *counters) stats(name string) PeerStats {
 		ResponsesSent: c.responsesOut.Load(), ResponsesReceived: c.responsesIn.Load(),
 		BytesSent: c.bytesOut.Load(), BytesReceived: c.bytesIn.Load(),
 		Overflows: c.overflows.Load(), Dropped: c.dropped.Load(), Denied: c.denied.Load(),
+		RecentlyDenied: deniedAt != nil && time.Since(*deniedAt) < time.Minute,
 	}
 }
