@@ -190,7 +190,7 @@ func TestLostMajorityIsReported(t *testing.T) {
 			_, err := s.nodes[name].Propose(ctx, []byte("y"))
 			cancel()
 			require.ErrorIs(t, err, raft.ErrDropped)
-			require.ErrorContains(t, err, "is lost for good, use Recover")
+			require.ErrorContains(t, err, `is lost for good, follow "Recover from a lost majority"`)
 		}
 		require.Equal(t, []string{"b", "c"}, s.nodes["a"].Status().Missing)
 	})

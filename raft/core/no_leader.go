@@ -79,7 +79,8 @@ func (c *Core) reportMissing(m missingVoters) (r noLeaderReport) {
 // advice tells an operator what to do. Recover loses data, so advice names it only if the voters
 // that may still have their disks are no majority.
 func (c *Core) advice(m missingVoters, missing []string) string {
-	const useRecover = "if a majority of the disks is lost for good, use Recover"
+	const useRecover = "if a majority of the disks is lost for good, " +
+		`follow "Recover from a lost majority" in docs/raft-operations.md (parley wal recover)`
 	n := len(c.Membership().Voters)
 	majorityIsNew := len(m.newDisk)+m.emptyLogs > n/2
 	switch {
@@ -91,7 +92,7 @@ func (c *Core) advice(m missingVoters, missing []string) string {
 	case c.votersWithData(missing) > n/2:
 		return "the other voters are a majority, so if this node was removed, add it again"
 	case majorityIsNew && c.Registered():
-		return "if they were restored from a backup, restore this node, too; " + useRecover
+		return "if they were restored from a backup, restore this node, too, but " + useRecover
 	case majorityIsNew:
 		return useRecover
 	case len(m.silent) > 0:
