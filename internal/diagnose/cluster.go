@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"cmp"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
@@ -26,6 +27,12 @@ func Gossip(s gossip.Status, hasQuorum bool) (problems []Problem) {
 		return []Problem{p}
 	}
 	problems = discoveryProblems(s)
+	if len(s.OtherCluster) > 0 {
+		problems = append(problems, Problem{
+			Kind: OtherCluster, Nodes: s.OtherCluster, Text: "this node has another cluster name than " + adminapi.Names(s.OtherCluster),
+			Advice: "stop the node whose cluster name or seeds are wrong, and correct them",
+		})
+	}
 	silent := slices.Sorted(slices.Values(slices.Concat(s.Failed, s.Suspected)))
 	if len(silent) > 0 {
 		problems = append(problems, silentMembers(silent, "", ""))
@@ -38,6 +45,7 @@ func Gossip(s gossip.Status, hasQuorum bool) (problems []Problem) {
 		return problems
 	case !s.Joined:
 		p.Text, p.Advice = "this node has not joined the cluster", "start the other nodes, or correct the seeds"
+		p.dependsOn = slices.Concat(s.Failed, s.OtherCluster)
 	default:
 		p.Text = fmt.Sprintf("no quorum: this node sees %d of %s", s.Members, adminapi.Count(s.Size, "member"))
 	}
@@ -60,6 +68,10 @@ func discoveryProblems(s gossip.Status) []Problem {
 		p.Advice, p.Details = "repair DNS, or correct the seeds", err.Error()
 	case err == nil, joined && errors.Is(err, transport.ErrUnreachable): // silent members are reported as such
 		return nil
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		p.Text = "the certificate of a seed is from an authority that this node does not trust, so " + effect
+		p.Advice = "give both nodes certificates from the authority of the cluster, or correct the seeds"
+		p.Details, p.needsPeers = err.Error(), true
 	case errors.Is(err, transport.ErrUnreachable):
 		p.Text, p.Advice = "no seed answers, so "+effect, "start the seeds, or repair the network"
 		p.Details, p.needsPeers = err.Error(), true

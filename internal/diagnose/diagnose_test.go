@@ -61,7 +61,7 @@ func TestTheCauseComesFirstAndOnce(t *testing.T) {
 	dns := errors.Join(&net.DNSError{Name: "nodes", Err: "no such host"})
 	require.Equal(t, []string{
 		"error members: DNS does not resolve nodes, so this node cannot find the others: repair DNS, or correct the seeds",
-		"-> state, lease: no leader: voters are missing",
+		"-> state, lease: no leader, because voters are missing",
 		"-> members: this node has not joined the cluster",
 		"-> state, lease: b, c do not answer",
 	}, shown(in("state", leaderless("voters are missing", "b", "c")), in("lease", leaderless("voters are missing", "b", "c")),
@@ -71,7 +71,7 @@ func TestTheCauseComesFirstAndOnce(t *testing.T) {
 func TestAProblemIsNotFoldedUnderWhatDoesNotExplainIt(t *testing.T) {
 	dns := &net.DNSError{Name: "nodes", Err: "no such host"}
 	require.Equal(t, []string{
-		"error state: no leader: c has a new disk",
+		"error state: no leader, because c has a new disk",
 		"warning members: DNS does not resolve nodes, so a node that restarts may not find the others: repair DNS, or correct the seeds",
 		"warning state, members: b does not answer: start it, or repair the network",
 	}, shown(in("state", leaderless("c has a new disk", "b")),
@@ -126,7 +126,7 @@ func TestTheClockThatDiffersFromMostIsWrong(t *testing.T) {
 		"the clock of a is 6 s behind b; the clock of b is 6 s ahead of a": {"a": 0, "b": 6 * time.Second},
 	} {
 		var texts []string
-		for _, p := range clockProblems(clocks) {
+		for _, p := range clockProblems("a", clocks) {
 			texts = append(texts, p.Text)
 		}
 		require.Equal(t, want, strings.Join(texts, "; "))
@@ -140,19 +140,51 @@ func TestAdviceForCertificates(t *testing.T) {
 	require.Empty(t, Certificate(tcp.CertificateStatus{}, now), "without TLS")
 	require.Empty(t, Certificate(tcp.CertificateStatus{NotAfter: later, AuthorityNotAfter: later}, now))
 	for want, c := range map[string]tcp.CertificateStatus{
-		"this node ends in 29 days, on 2030-01-30 00:00 UTC: renew": {NotAfter: later.Add(-day), AuthorityNotAfter: later},
-		"the authority ends in 29 days":                             {NotAfter: later, AuthorityNotAfter: later.Add(-day)},
-		"fail: renew it":                                            {Problem: refused, NotAfter: now.Add(-day), AuthorityNotAfter: later},
-		"fail: replace the authority":                               {Problem: refused, NotAfter: now.Add(-day), AuthorityNotAfter: now.Add(-day)},
-		"fail: check the clock":                                     {Problem: refused, NotBefore: now.Add(day), NotAfter: later},
-		"fail: give the node its own files":                         {Problem: refused, WrongName: true, NotAfter: later},
-		"from the authority of the cluster":                         {Problem: refused, NotAfter: later},
+		"this node ends in 29 days, on 2030-01-30 00:00 UTC: renew":                         {NotAfter: later.Add(-day), AuthorityNotAfter: later},
+		"the authority ends in 29 days":                                                     {NotAfter: later, AuthorityNotAfter: later.Add(-day)},
+		"not 2030-01-01 00:00 UTC now, correct the clock of this node, and otherwise renew": {Problem: refused, NotAfter: now.Add(-day), AuthorityNotAfter: later},
+		"otherwise replace the authority":                                                   {Problem: refused, NotAfter: now.Add(-day), AuthorityNotAfter: now.Add(-day)},
+		"fail: check the clock":                                                             {Problem: refused, NotBefore: now.Add(day), NotAfter: later},
+		"fail: give the node its own files":                                                 {Problem: refused, WrongName: true, NotAfter: later},
+		"from the authority of the cluster":                                                 {Problem: refused, NotAfter: later},
 	} {
 		problems := Certificate(c, now)
 		require.Len(t, problems, 1)
 		require.Contains(t, problems[0].sentence(), want)
 		require.Equal(t, c.Problem != nil, problems[0].MustStay)
 	}
+}
+
+func TestACertificateIsFoldedOnlyUnderAClockThatExplainsIt(t *testing.T) {
+	const day = 24 * time.Hour
+	now := time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+	ended := tcp.CertificateStatus{Problem: errors.New("it has ended"), NotBefore: now.Add(-400 * day), NotAfter: now.Add(-35 * day)}
+	early := tcp.CertificateStatus{Problem: errors.New("it has not begun"), NotBefore: now.Add(day), NotAfter: now.Add(366 * day)}
+	foreign := tcp.CertificateStatus{Problem: errors.New("it is foreign"), NotBefore: now.Add(-400 * day), NotAfter: now.Add(day)}
+	first := func(c tcp.CertificateStatus, wrong string, offset time.Duration) string {
+		clocks := map[string]time.Duration{"a": 0, "b": 0, "c": 0}
+		clocks[wrong] = offset
+		return shown(in("network", Certificate(c, now)), in("state", clockProblems("a", clocks)))[0]
+	}
+	require.Contains(t, first(ended, "a", 40*day), "error state: the clock of a is 40 days ahead")
+	require.Contains(t, first(early, "a", -2*day), "error state: the clock of a is 2 days behind")
+	require.Contains(t, first(ended, "a", 30*day), "error network: it has ended")
+	require.Contains(t, first(ended, "b", 40*day), "error network: it has ended")
+	require.Contains(t, first(foreign, "a", 40*day), "error network: it is foreign")
+}
+
+func TestRefusedPeersExplainWhyAllAreSilent(t *testing.T) {
+	stats := tcp.Stats{Peers: []tcp.PeerStats{{Name: "b", Untrusted: true}, {Name: "c", Untrusted: true}}}
+	require.Equal(t, []string{
+		"error network: this node refuses the certificate of b, c: compare the authorities, the certificates and the clocks of both sides",
+		"-> state: no leader, because voters are missing",
+		"-> state: b, c do not answer",
+	}, shown(in("state", leaderless("voters are missing", "b", "c")), in("network", Connections("a", stats))))
+}
+
+func TestAdviceAfterAReasonGetsNoFurtherColon(t *testing.T) {
+	const reason = "voters have new disks: b, c; restore them"
+	require.Equal(t, []string{"error state: no leader, because " + reason}, shown(in("state", leaderless(reason))))
 }
 
 func TestEachKindIsExplained(t *testing.T) {

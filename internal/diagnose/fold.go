@@ -53,6 +53,8 @@ func (p *folded) followsFrom(other *folded) bool {
 	switch {
 	case other.cutsOff && (info.network || p.needsPeers || p.needsLeader):
 		return true
+	case other.ownClockOffset != 0 && p.followsOffset != nil:
+		return p.followsOffset(other.ownClockOffset)
 	case other.Kind == NoLeader && p.needsLeader:
 		return true
 	case other.Kind == p.Kind && info.once:

@@ -63,6 +63,7 @@ const (
 
 // constant: all kinds, the causes before their consequences.
 var kinds = []kindInfo{
+	{kind: ClockSkew, severity: warns, once: true},
 	{kind: CertificateInvalid, severity: fails},
 	{kind: CertificateUnreadable, severity: warns},
 	{kind: CertificateExpiring, severity: warns},
@@ -70,7 +71,6 @@ var kinds = []kindInfo{
 	{kind: DiskLow, severity: warns, once: true, causes: []Kind{DiskFull}},
 	{kind: Stopped, severity: fails, causes: []Kind{DiskFull}},
 	{kind: DiscoveryFailed, severity: warns},
-	{kind: ClockSkew, severity: warns, once: true},
 	{kind: OtherCluster, severity: fails},
 	{kind: StorageFailed, severity: fails, causes: []Kind{DiskFull}},
 	{kind: DataDamaged, severity: fails},
@@ -81,7 +81,7 @@ var kinds = []kindInfo{
 	{kind: LinkBroken, severity: warns, once: true, network: true},
 	{kind: MemberUnhealthy, severity: warns, once: true, causes: []Kind{DiskFull, ClockSkew, OtherCluster, HandshakeRefused, MemberSilent}},
 	{kind: NoLeader, severity: fails, once: true, network: true, causes: []Kind{MemberSilent}},
-	{kind: NoQuorum, severity: fails, network: true, causes: []Kind{DiskFull, ClockSkew, MemberSilent, MemberUnhealthy}},
+	{kind: NoQuorum, severity: fails, network: true, causes: []Kind{DiskFull, ClockSkew, OtherCluster, MemberSilent, MemberUnhealthy}},
 	{kind: NoProgress, severity: fails, network: true, causes: []Kind{MemberSilent}},
 	{kind: NotReady, severity: warns, network: true, causes: []Kind{MemberSilent, MemberUnhealthy}},
 	{kind: KeysMoving, severity: warns, causes: []Kind{MemberSilent}},

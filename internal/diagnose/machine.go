@@ -116,7 +116,7 @@ const maxClockOffset = 5 * time.Second
 
 // clockProblems returns a problem for each clock that is far from those of most members. offsets has the
 // measured clocks, also that of this node, as differences from any one of them.
-func clockProblems(offsets map[string]time.Duration) (problems []Problem) {
+func clockProblems(self string, offsets map[string]time.Duration) (problems []Problem) {
 	names := slices.Sorted(maps.Keys(offsets))
 	for _, name := range names {
 		var others []string // whose clocks differ
@@ -128,7 +128,12 @@ func clockProblems(offsets map[string]time.Duration) (problems []Problem) {
 		}
 		if 2*len(others) >= len(names) {
 			slices.Sort(differences)
-			problems = append(problems, wrongClock(name, differences[len(differences)/2], others))
+			offset := differences[len(differences)/2]
+			p := wrongClock(name, offset, others)
+			if name == self {
+				p.ownClockOffset = offset
+			}
+			problems = append(problems, p)
 		}
 	}
 	return problems

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/parley-go/parley/internal/adminapi"
 )
@@ -32,6 +33,9 @@ type Problem struct {
 	needsPeers  bool     // the problem follows from that, although its kind need not
 	dependsOn   []string // the problem follows from the problems of these members, if they all have one
 	needsLeader bool     // the problem follows from a Raft group without a leader
+
+	ownClockOffset time.Duration                   // how far this node's clock is ahead, if that is the problem
+	followsOffset  func(offset time.Duration) bool // whether the problem follows from such an offset; may be nil
 }
 
 // RestartError returns the first problem that only a restart ends, or nil.
@@ -54,8 +58,11 @@ func firstError(problems []Problem, matches func(Problem) bool) error {
 }
 
 func (p Problem) sentence() string {
-	if p.Advice == "" {
+	switch {
+	case p.Advice == "":
 		return p.Text
+	case p.Kind == NoLeader: // its text often ends with a colon and a list
+		return p.Text + "; " + p.Advice
 	}
 	return p.Text + ": " + p.Advice
 }

@@ -125,7 +125,7 @@ func quorumClockProblems(f QuorumFacts) []Problem {
 			clocks[p.Node] = p.ClockOffset
 		}
 	}
-	problems := clockProblems(clocks)
+	problems := clockProblems(f.Node, clocks)
 	reported := slices.ContainsFunc(problems, func(p Problem) bool { return p.Nodes[0] == f.Node })
 	if errors.Is(f.Err, quorum.ErrClock) && !reported { // Config.MaxSkew is below maxClockOffset
 		problems = append(problems, Problem{Kind: ClockSkew, Nodes: []string{f.Node}, Text: f.Err.Error(), Advice: checkTimeService})

@@ -84,7 +84,7 @@ func failedSnapshot(node string, err error) Problem {
 // noLeader returns the problem of a group without a leader. silent are the voters that do not answer.
 func noLeader(s raft.Status, silent []string) Problem {
 	p := Problem{Kind: NoLeader, NotReady: true, dependsOn: s.Missing}
-	p.Text = "no leader: " + cmp.Or(s.NoLeaderReason, "no majority confirms one")
+	p.Text = "no leader, because " + cmp.Or(s.NoLeaderReason, "no majority confirms one")
 	if i := strings.LastIndex(p.Text, "; "); i >= 0 { // the reason ends with what to do
 		p.Text, p.Advice = p.Text[:i], p.Text[i+2:]
 	}
@@ -129,7 +129,7 @@ func machineProblems(self string, members []raft.MemberHealth) (problems []Probl
 			problems = append(problems, failedSnapshot(m.Node, remoteError(m.SnapshotFailure)))
 		}
 	}
-	return append(problems, clockProblems(clocks)...)
+	return append(problems, clockProblems(self, clocks)...)
 }
 
 // maxWorkAge is how long work may wait on a member of a group without a leader before it is a problem of its own.

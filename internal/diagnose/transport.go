@@ -2,6 +2,8 @@ package diagnose
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/parley-go/parley/internal/adminapi"
@@ -12,7 +14,7 @@ import (
 const certificateWarning = 30 * 24 * time.Hour
 
 const (
-	renewCertificate = "renew it with parley certs -renew, and copy the files to the node"
+	renewCertificate = "renew the certificate with parley certs -renew, and copy the files to the node"
 	replaceAuthority = "replace the authority"
 )
 
@@ -27,6 +29,9 @@ func Certificate(c tcp.CertificateStatus, now time.Time) (problems []Problem) {
 		return append(problems, Problem{
 			Kind: CertificateInvalid, Text: c.Problem.Error() + ", so new connections fail", Advice: certificateAdvice(c, now),
 			Details: "the clock of this node shows " + adminapi.Date(now), MustStay: true, cutsOff: true,
+			followsOffset: func(offset time.Duration) bool {
+				return !c.WrongName && !isWithinDates(c, now) && isWithinDates(c, now.Add(-offset))
+			},
 		})
 	case isBefore(c.AuthorityNotAfter, soon):
 		return append(problems, expiringCertificate("the authority", c.AuthorityNotAfter, now, replaceAuthority))
@@ -39,16 +44,23 @@ func Certificate(c tcp.CertificateStatus, now time.Time) (problems []Problem) {
 // isBefore is false for a time that is unknown.
 func isBefore(t, limit time.Time) bool { return !t.IsZero() && t.Before(limit) }
 
+// isWithinDates reports whether the certificate has begun at t, and neither it nor its authority has ended.
+func isWithinDates(c tcp.CertificateStatus, t time.Time) bool {
+	return !t.Before(c.NotBefore) && !isBefore(c.NotAfter, t) && !isBefore(c.AuthorityNotAfter, t)
+}
+
 func certificateAdvice(c tcp.CertificateStatus, now time.Time) string {
+	// A node that cannot connect has no other clock to compare with.
+	checkClock := "if it is not " + adminapi.Date(now) + " now, correct the clock of this node, and otherwise "
 	switch {
 	case c.WrongName:
 		return "give the node its own files"
 	case now.Before(c.NotBefore):
 		return "check the clock of this node"
 	case isBefore(c.AuthorityNotAfter, now):
-		return replaceAuthority
+		return checkClock + replaceAuthority
 	case isBefore(c.NotAfter, now):
-		return renewCertificate
+		return checkClock + renewCertificate
 	}
 	return "give the node a certificate from the authority of the cluster"
 }
@@ -58,22 +70,39 @@ func expiringCertificate(whose string, end, now time.Time, advice string) Proble
 	return Problem{Kind: CertificateExpiring, Text: text, Advice: advice}
 }
 
-// Connections returns the problems of the handshakes with peers. A peer that is only down is no problem
-// here, because the transport does not know which peers are needed.
-func Connections(self string, s tcp.Stats) (problems []Problem) {
+// Connections returns the problems of peers that this node refuses, or that refuse it. A peer that is only
+// down is no problem here, because the transport does not know which peers are needed.
+func Connections(self string, s tcp.Stats) []Problem {
+	var untrusted, refusing, denied []tcp.PeerStats
 	for _, peer := range s.Peers {
-		p, name := Problem{Kind: HandshakeRefused, Nodes: []string{peer.Name}, Details: peer.DialError}, adminapi.Name(peer.Name)
 		switch {
 		case peer.Name == self: // Certificate reports that
-			continue
 		case peer.Untrusted:
-			p.Text, p.Advice = "this node refuses the certificate of "+name, "see the status of "+name+", and compare the clocks"
+			untrusted = append(untrusted, peer)
 		case peer.RefusedByPeer:
-			p.Text, p.Advice = name+" refuses the connections of this node", "compare their certificates, names and clocks"
-		default:
-			continue
+			refusing = append(refusing, peer)
+		case peer.RecentlyDenied && peer.Up:
+			denied = append(denied, peer)
 		}
-		problems = append(problems, p)
 	}
-	return problems
+	return slices.Concat(
+		refusal(untrusted, "this node refuses the certificate of ", "compare the authorities, the certificates and the clocks of both sides"),
+		refusal(refusing, "the connections of this node are refused by ", "compare the certificates, the names and the clocks of both sides"),
+		refusal(denied, "Config.Allow of this node refuses calls or messages of ", "correct Allow, or stop the sender"))
+}
+
+// refusal returns one problem for all peers, so that it can explain why several members do not answer.
+// Their names follow the text.
+func refusal(peers []tcp.PeerStats, text, advice string) []Problem {
+	if len(peers) == 0 {
+		return nil
+	}
+	var names, details []string
+	for _, peer := range peers {
+		names = append(names, peer.Name)
+		if peer.DialError != "" {
+			details = append(details, adminapi.Name(peer.Name)+": "+peer.DialError)
+		}
+	}
+	return []Problem{{Kind: HandshakeRefused, Nodes: names, Text: text + adminapi.Names(names), Advice: advice, Details: strings.Join(details, "\n")}}
 }

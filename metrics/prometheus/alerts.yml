@@ -85,8 +85,8 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "{{ $labels.instance }} has the data of another cluster than its peers."
-          runbook_url: https://github.com/parley-go/parley/blob/main/docs/quorum-operations.md#return-the-disks-after-an-empty-start
+          summary: "{{ $labels.instance }} has the name or the data of another cluster than its peers."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-node-belongs-to-another-cluster
 
       - alert: ParleyDataDamaged
         expr: max without (source, severity, group) (parley_problem{kind="data_damaged"})

@@ -43,7 +43,7 @@ func TestRaftStartsStopsAndRollsOut(t *testing.T) {
 	c := newCluster(t, "raft", "a", "b", "c")
 	c.run(4, "no connection", "parley status -addr $a")
 	c.start(abc, "a", "b")
-	c.await(3, "no leader: .*voters do not answer: c", "parley status -addr $a")
+	c.await(3, "no leader, because .*voters do not answer: c", "parley status -addr $a")
 	c.start(abc, "c")
 	c.run(0, "No problems", "parley status -wait 2m -addr $a,$b,$c")
 
