@@ -88,7 +88,8 @@ func Connections(self string, s tcp.Stats) []Problem {
 	return slices.Concat(
 		refusal(untrusted, "this node refuses the certificate of ", "compare the authorities, the certificates and the clocks of both sides"),
 		refusal(refusing, "the connections of this node are refused by ", "compare the certificates, the names and the clocks of both sides"),
-		refusal(denied, "Config.Allow of this node refuses calls or messages of ", "correct Allow, or stop the sender"))
+		refusal(denied, "Config.Allow of this node refuses calls or messages of ", "correct Allow, or stop the sender"),
+	)
 }
 
 // refusal returns one problem for all peers, so that it can explain why several members do not answer.
