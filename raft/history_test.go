@@ -42,6 +42,31 @@ func TestBarrierFailsOnANodeThatAloneStartsFromABackup(t *testing.T) {
 	})
 }
 
+// Without a leader, the high indexes of the backup make that node look like the best candidate.
+func TestNodeFromABackupGetsNoVoteOfTheRunningGroup(t *testing.T) {
+	simulate(t, tenMillisecondRTT, raft.Config{Voters: abc}, func(t *testing.T, s *simulatedGroup) {
+		s.start(abc...)
+		s.propose("old")
+		var backup bytes.Buffer
+		require.NoError(t, s.leader().Backup(t.Context(), &backup))
+		s.propose("new")
+		s.waitForAll()
+		leader, followers := s.leader().Status().Node, s.others(s.leader())
+
+		s.loseDisk(followers[0])
+		s.config.Backup = &backup
+		s.restart(followers[0])
+		s.loseDisk(leader)
+		s.config.Backup = nil
+		s.restart(leader)
+		for _, name := range abc {
+			ctx, cancel := timeout(s, 10*time.Second)
+			require.Error(t, s.nodes[name].Barrier(ctx), name)
+			cancel()
+		}
+	})
+}
+
 func TestSnapshotBringsEarlierDataToANewNode(t *testing.T) {
 	for _, restarts := range []bool{false, true} {
 		t.Run(fmt.Sprint("restart ", restarts), func(t *testing.T) {

@@ -24,6 +24,12 @@ func (c *Core) contradictsBackup(m *Message) bool {
 	return m.LogTerm != term || len(m.Entries) > 0 && m.Entries[0].Kind != EntryDisks
 }
 
+// wouldReplaceGroup reports whether a candidate has only a backup, while this node has committed
+// entries of a group. The high index of the backup does not mean that the candidate has them.
+func (c *Core) wouldReplaceGroup(m *Message) bool {
+	return m.Group == 0 && m.Index >= restoredIndex && c.committedGroup() != 0
+}
+
 // refuseGroupOf makes this node refuse all messages of the group that has sent m.
 func (c *Core) refuseGroupOf(m *Message) {
 	c.otherGroup = m.Group

@@ -114,7 +114,7 @@ func (c *Core) hasLiveLeader(m *Message) bool {
 // well, because a learner may be a voter in a membership that has not reached it yet.
 func (c *Core) handleVoteRequest(m *Message) {
 	reply := Message{Kind: MsgVoteReply, To: m.From, ToDisk: m.Disk, Term: c.term, Commit: c.commitIndex}
-	ok := c.isUpToDate(m)
+	ok := c.isUpToDate(m) && !c.wouldReplaceGroup(m)
 	if m.Index == 0 && c.newGroupObstacle() != "" {
 		ok = false
 	}
