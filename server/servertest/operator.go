@@ -130,6 +130,7 @@ func (c *cluster) moveLeaders(*host) {
 // command parley does with several addresses.
 func (c *cluster) change(what string, h *host, f func(n *raft.Node, ctx context.Context, name string) error) (ok bool) {
 	const limit = 45 * time.Second
+	deadline := time.Now().Add(limit)
 	sound, next := without(c.soundMajority(), h), 0
 	for _, group := range groups() {
 		err := errors.New("no sound member runs")
@@ -142,7 +143,7 @@ func (c *cluster) change(what string, h *host, f func(n *raft.Node, ctx context.
 			}
 			return err == nil
 		}
-		if !c.within(limit, attempt) {
+		if !c.within(time.Until(deadline), attempt) {
 			c.failf(ruleProgress, "%v are sound, and %s %v fails for %v in the group %q: %v", sound, what, h, limit, group, err)
 			return false
 		}

@@ -75,8 +75,6 @@ func (c *cluster) checkNamed(f *fault, said survey) {
 
 // checkReady checks that a member serves while it is ready.
 func (c *cluster) checkReady(h *host) {
-	// Ready promises fresh reads. It does not promise that a majority can save a write.
-	canSave := filter(c.members(), func(h *host) bool { return h.process() != nil && !h.newDisk && !h.diskFaults.Stalled })
 	var err error
 	for range 3 {
 		p := h.process()
@@ -84,7 +82,7 @@ func (c *cluster) checkReady(h *host) {
 			return
 		}
 		err = p.call(requestTimeout, c.load.read)
-		if err == nil && c.isMajority(canSave) {
+		if err == nil && c.majorityCanSave() {
 			err = p.call(requestTimeout, c.load.write)
 		}
 		if err == nil {
@@ -94,6 +92,17 @@ func (c *cluster) checkReady(h *host) {
 	if h.process().ready() {
 		c.failf(ruleReady, "%v is ready, and has failed three requests in a row: %v", h, err)
 	}
+}
+
+// majorityCanSave returns false if a write may need a disk that stalls or does not count. Ready
+// promises only fresh reads, for which such a member is enough.
+func (c *cluster) majorityCanSave() bool {
+	running := filter(c.members(), func(h *host) bool { return h.process() != nil })
+	saving := filter(running, func(h *host) bool { return !h.newDisk && !h.diskFaults.Stalled })
+	if len(saving) < len(running) {
+		saving = filter(saving, c.answers)
+	}
+	return c.isMajority(saving)
 }
 
 func (c *cluster) checkProgress(jobRuns bool) {
