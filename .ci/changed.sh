@@ -25,7 +25,8 @@ check_changes() {
 	run_step fuzz fuzz_changed
 	run_step api
 	echo
-	echo "Only the whole run has the tests of verify and bench, other platforms, stored data, upgrades and installs."
+	echo "Only the whole run has the tests of verify and bench, fuzzing of unchanged packages, other platforms,"
+	echo "stored data, upgrades and installs. It is also the only check of a change in .ci."
 }
 
 # find_affected_packages writes $work/affected with a line "MODULE FOLDER" for each package that has
@@ -35,9 +36,13 @@ find_affected_packages() {
 	local file m
 	while read -r file; do
 		case $file in
-		*_test.go | */testdata/*) echo "tests $(package_of "$file")" ;;
+		*_test.go | */testdata/*)
+			echo "tests $(package_of "$file")"
+			packages_that_read "$file"
+			;;
 		go.mod | go.sum | */go.mod | */go.sum | */go.work) (cd "$(package_of "$file")" && go list -e -f 'code {{.Dir}}' ./...) ;;
-		*.md | .ci/* | .github/*) ;;
+		*.md) packages_that_read "$file" ;;
+		.ci/* | .github/*) ;;
 		*) echo "code $(package_of "$file")" ;;
 		esac
 	done <"$work/files" >"$work/changed"
@@ -53,6 +58,12 @@ find_affected_packages() {
 		}' "$work/changed" "$work/imports" | sort -u >"$work/affected"
 }
 
+# packages_that_read FILE prints those whose tests name the file, such as a page whose code they check.
+packages_that_read() {
+	{ git grep -lF -e "/$(basename "$1")\"" -e "/$(basename "$1")#" -- '*_test.go' || [ $? = 1 ]; } |
+		while read -r test; do echo "tests $top/$(dirname "$test")"; done | sed 's#/\.$##'
+}
+
 # package_of FILE prints the nearest folder that is a package or a module. A package can embed the
 # files in the folders below it. For a removed package, it prints the folder that it had.
 package_of() {
@@ -65,26 +76,27 @@ package_of() {
 }
 
 # in_affected MODULES COMMAND... runs the command in each module, with its affected packages as
-# further arguments. It leaves out the folders that match $except.
+# further arguments. It takes only the folders that match $only, and none that match $except.
 in_affected() {
 	local m folders
 	for m in $1; do
-		mapfile -t folders < <(awk -v m="$m" -v top="$top" -v except="${except:-^$}" \
-			'$1 == m && $2 !~ except { print top substr($2, 2) }' "$work/affected")
+		mapfile -t folders < <(awk -v m="$m" -v top="$top" -v only="${only:-.}" -v except="${except:-^$}" \
+			'$1 == m && $2 ~ only && $2 !~ except { print top substr($2, 2) }' "$work/affected")
 		[ ${#folders[@]} = 0 ] || in_each "$m" "${@:2}" "${folders[@]}"
 	done
 }
 
 # As in the whole run, the adapters are tested only with the race detector.
-test_affected() { in_affected ". ./examples" go test; }
+test_affected() { in_affected ". ./examples" go test -count=1; }
 
 race_affected() {
 	need gcc gcc libc6-dev
 	if grep -q '/redis ' "$work/affected"; then need redis-server redis-server; fi
 	if grep -q '/prometheus ' "$work/affected"; then need_promtool; fi
-	except="^\\.\$|$sequential" SIM_SEED=1001 with_more_memory in_affected . go test -race
-	in_affected "$(grep -v jetstream <<<"$adapters") ./examples" go test -race
-	in_affected ./pubsub/jetstream go test -race -short -parallel 8
+	except="^[.]\$|$sequential" SIM_SEED=1001 with_more_memory in_affected . go test -count=1 -race
+	only='^[.]/(crdt|ring|vclock)$' in_affected . go test -count=1 -race -run 'Concurrent|During'
+	in_affected "$(grep -v jetstream <<<"$adapters") ./examples" go test -count=1 -race
+	in_affected ./pubsub/jetstream go test -count=1 -race -short -parallel 8
 }
 
 fuzz_changed() {
