@@ -34,6 +34,11 @@ func TestBarrierFailsOnANodeThatAloneStartsFromABackup(t *testing.T) {
 		for _, p := range s.leader().Status().Peers {
 			require.Equal(t, p.Node == name, p.State == raft.OtherGroup, p.Node)
 		}
+		change, cancel := timeout(s, 10*time.Second)
+		defer cancel()
+		withLearner := raft.Membership{Voters: abc, Learners: []string{"d"}}
+		require.NoError(t, s.leader().Reconfigure(change, withLearner), "the node must not block a change, like one that is down")
+		require.NoError(t, s.leader().Remove(change, "d"))
 
 		s.loseDisk(name)
 		s.config.Backup = nil
