@@ -283,6 +283,7 @@ func TestOutcomesUnderFaults(t *testing.T) {
 				}
 			}
 			s.Heal()
+			time.Sleep(8 * time.Second) // the faults of some seeds never leave a majority
 			close(stop)
 			clients.Wait()
 			applied := s.waitForAll()
