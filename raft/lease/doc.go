@@ -60,7 +60,7 @@
 //
 // The time of the group is the median of the clocks of its voters. No slot starts more than a
 // minute before that time, so a minority of wrong clocks neither stops a job nor repeats a slot.
-// Only voters that answer the leader count. So if one of three voters is down and the clock of
+// Only voters that run and can be reached count. So if one of three voters is down and the clock of
 // another is behind, jobs wait for that clock, and [Stats].Overdue lists them.
 //
 // If most clocks are wrong, or that of a single voter, jobs follow the wrong time. When the clocks

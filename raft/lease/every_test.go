@@ -304,3 +304,17 @@ func TestWhatANonMemberMayRequest(t *testing.T) {
 		require.NoError(t, held.Context().Err())
 	})
 }
+
+func TestJobRunsIfTheLeaderIsBehindAndReachesOnlyOneVoter(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		leader := w.leader()
+		near, far := without(leader)[0], without(leader)[1]
+		var log slotLog
+		defer w.every(testPeriod, log.record, near)()
+		log.requireOnTime(t, 1)
+		w.Cut(leader, far)
+		w.Cut(far, leader)
+		w.SetClock(leader, -time.Hour)
+		log.requireOnTime(t, 5)
+	})
+}

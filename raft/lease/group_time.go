@@ -2,12 +2,15 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 	"time"
 
 	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -70,38 +73,72 @@ func (c *groupClock) read(ctx context.Context, voters func() []string) groupTime
 // measure returns the time of the group at start. It returns the local time as soon as a majority
 // agrees with it, so a voter that is down delays the result only if some clock is wrong.
 func (c *groupClock) measure(ctx context.Context, voters []string, start moment) groupTime {
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	ctx, cancel := context.WithTimeout(ctx, c.timeout)
-	defer cancel()
-	answers := make(chan time.Time, len(voters))
-	for _, voter := range voters {
-		calls.Go(func() { answers <- c.ask(ctx, voter, start) })
-	}
-	var readings []time.Time
-	agreeing, majority := 0, len(voters)/2+1
-	for range voters {
-		reading := <-answers
-		if reading.IsZero() {
-			continue
-		}
-		readings = append(readings, reading)
-		if reading.Sub(start.wall).Abs() <= clockTolerance {
-			agreeing++
-		}
-		if agreeing == majority {
-			return groupTime{now: start.wall, limit: start.wall}
-		}
+	readings, confirmed := c.compare(ctx, voters, start)
+	if confirmed {
+		return groupTime{now: start.wall, limit: start.wall}
 	}
 	if len(readings) == 0 {
 		return groupTime{now: start.wall}
 	}
-	slices.SortFunc(readings, time.Time.Compare)
-	t := groupTime{now: readings[(len(readings)-1)/2]} // of two medians the earlier one, which starts no slot early
-	if len(readings) >= majority {
-		t.limit = readings[majority-1]
+	if len(readings) < len(voters) { // another voter may reach the silent ones
+		if t := c.askForConfirmedClock(ctx, readings, start); !t.IsZero() {
+			return groupTime{now: t, limit: t}
+		}
+	}
+	times := slices.SortedFunc(maps.Values(readings), time.Time.Compare)
+	t := groupTime{now: times[(len(times)-1)/2]} // of two medians the earlier one, which starts no slot early
+	if majority := len(voters)/2 + 1; len(times) >= majority {
+		t.limit = times[majority-1]
 	}
 	return t
+}
+
+// compare reads the clocks of the voters, until a majority agrees with the local one.
+func (c *groupClock) compare(ctx context.Context, voters []string, start moment) (readings map[string]time.Time, confirmed bool) {
+	var calls sync.WaitGroup
+	defer calls.Wait()
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	type answer struct {
+		voter   string
+		reading time.Time
+	}
+	answers := make(chan answer, len(voters))
+	for _, voter := range voters {
+		calls.Go(func() { answers <- answer{voter, c.ask(ctx, voter, start)} })
+	}
+	readings = map[string]time.Time{}
+	agreeing, majority := 0, len(voters)/2+1
+	for range voters {
+		a := <-answers
+		if a.reading.IsZero() {
+			continue
+		}
+		readings[a.voter] = a.reading
+		if a.reading.Sub(start.wall).Abs() <= clockTolerance {
+			agreeing++
+		}
+		if agreeing == majority {
+			return readings, true
+		}
+	}
+	return readings, false
+}
+
+// askForConfirmedClock returns the reading of a voter that differs from the local clock and finds a
+// majority that agrees with its own. It returns the zero time if none does within the timeout.
+func (c *groupClock) askForConfirmedClock(ctx context.Context, readings map[string]time.Time, start moment) time.Time {
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	for _, voter := range slices.Sorted(maps.Keys(readings)) {
+		if readings[voter].Sub(start.wall).Abs() <= clockTolerance {
+			continue
+		}
+		if _, err := c.transport.Call(ctx, voter, clockService, []byte{confirmClock}); err == nil {
+			return readings[voter]
+		}
+	}
+	return time.Time{}
 }
 
 // ask returns what the clock of a voter has shown at start, or the zero time without an answer.
@@ -119,17 +156,29 @@ func (c *groupClock) ask(ctx context.Context, voter string, start moment) time.T
 }
 
 // serve answers the members of the group until stop is called.
-func (c *groupClock) serve(isMember func(node string) bool) (stop func()) {
-	return c.transport.Serve(clockService, func(_ context.Context, from string, _ []byte) ([]byte, error) {
-		if !isMember(from) {
+func (c *groupClock) serve(members func() raft.Membership) (stop func()) {
+	return c.transport.Serve(clockService, func(ctx context.Context, from string, request []byte) ([]byte, error) {
+		m := members()
+		if !m.Contains(from) {
 			return nil, fmt.Errorf("%w: node %q is not a member of the group of the leases", transport.ErrDenied, from)
+		}
+		if len(request) > 0 && request[0] == confirmClock {
+			if _, confirmed := c.compare(ctx, m.Voters, c.local()); !confirmed {
+				return nil, errClockNotConfirmed
+			}
 		}
 		reading := clockReading(c.local().wall.UnixNano())
 		return reading.append(nil), nil
 	})
 }
 
-// A clockReading is the answer of clockService, in Unix nanoseconds. The request is empty.
+// A request of clockService is empty, or is the byte confirmClock. After that byte, the member answers
+// only if the clocks of a majority agree with its own.
+const confirmClock = 1
+
+var errClockNotConfirmed = errors.New("lease: no majority of the voters agrees with the clock of this node")
+
+// A clockReading is the answer of clockService, in Unix nanoseconds.
 type clockReading int64
 
 func (r *clockReading) code(c *codec.Codec) {
