@@ -212,7 +212,7 @@ func TestRaftReplicasArePromoted(t *testing.T) {
 
 	// A planned promotion.
 	c.await(0, "b is the primary of raft/state", "parley members promote b -addr $a")
-	c.await(0, `a +learner +healthy +0\n +b +leader +healthy +0\n +c +learner +healthy +0`, "parley members -part state -addr $b")
+	c.await(0, `a +learner +healthy +0 .*\n +b +leader +healthy +0 .*\n +c +learner +healthy +0`, "parley members -part state -addr $b")
 	c.requireKeys("c", 15)
 
 	// A forced promotion loses what the replica has not received.
