@@ -198,8 +198,8 @@ func TestReadyWaitsForTheLastTransfer(t *testing.T) {
 		for i := 0; c.nodes["d"].Stats().Transfers < 2; i++ {
 			c.Less(i, 100, "%+v", c.nodes["d"].Status())
 			c.False(c.nodes["d"].Status().Ready, "%+v", c.nodes["d"].Status())
-			c.propose(1, strings.Repeat("x", 1000))
-			c.pass(100 * time.Millisecond)
+			c.propose(4, strings.Repeat("x", 1000))
+			c.pass(430 * time.Millisecond) // an offered checkpoint must last until the node's next tick
 		}
 		c.False(c.nodes["d"].Status().Ready, "%+v", c.nodes["d"].Status())
 		c.ready("d")
