@@ -129,7 +129,7 @@ func (s *service) readSteadyKeys() map[string]uint64 {
 	return loads
 }
 
-// checkFault stalls a node for a short time, or cuts it off for a long one. Nobody reads meanwhile.
+// checkFault stalls a node for a short time, or cuts it off for a long one. No node reads meanwhile.
 func (s *service) checkFault(duration time.Duration) {
 	s.readSteadyKeys()
 	s.get(s.anyNode(), "changing")
