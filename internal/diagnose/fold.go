@@ -47,7 +47,7 @@ type folded struct {
 	index    int     // in the result
 }
 
-// followsFrom reports whether an operator who ends the other problem may expect this one to end too.
+// followsFrom reports whether this problem is likely to end when the other one has ended.
 func (p *folded) followsFrom(other *folded) bool {
 	info := &kinds[p.rank]
 	switch {

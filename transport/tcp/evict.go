@@ -43,7 +43,7 @@ func (p *peer) removeIfClient() (incoming *conn, removed bool) {
 		return nil, false
 	}
 	select {
-	case p.deliveryLock <- struct{}{}: // for ever, because later messages belong to a new peer
+	case p.deliveryLock <- struct{}{}: // is never released, because later messages belong to a new peer
 		p.removed = true
 		return p.incoming, true
 	default:
