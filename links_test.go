@@ -24,21 +24,28 @@ var (
 // Every link to a file of the repository leads to that file, and to the heading that it names. A link
 // to a line leads to the function that is the text of the link.
 func TestLinksLeadSomewhere(t *testing.T) {
-	require.NoError(t, filepath.WalkDir(".", func(page string, entry fs.DirEntry, err error) error {
-		if err == nil && slices.Contains([]string{".git", "node_modules"}, entry.Name()) && entry.IsDir() {
-			return filepath.SkipDir
-		}
-		if err != nil || filepath.Ext(page) != ".md" {
-			return err
-		}
+	for _, page := range pages(t) {
 		prose := inlineCode.ReplaceAllString(proseOf(t, page), "")
 		for _, link := range markdownLink.FindAllStringSubmatch(prose, -1) {
 			if !strings.Contains(link[2], "://") {
 				checkLink(t, page, link[1], link[2])
 			}
 		}
-		return nil
+	}
+}
+
+// pages returns the paths of all Markdown files, with slashes.
+func pages(t *testing.T) (paths []string) {
+	require.NoError(t, filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && slices.Contains([]string{".git", "node_modules"}, entry.Name()) && entry.IsDir() {
+			return filepath.SkipDir
+		}
+		if filepath.Ext(path) == ".md" {
+			paths = append(paths, filepath.ToSlash(path))
+		}
+		return err
 	}))
+	return paths
 }
 
 func checkLink(t *testing.T, page, text, target string) {

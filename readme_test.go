@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -63,13 +64,24 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 		}
 		return err
 	}))
-	decisions, err := filepath.Glob("docs/adr/*.md")
-	require.NoError(t, err)
-	for _, page := range append(decisions, "docs/guarantees.md") {
-		content, err := os.ReadFile(page)
-		require.NoError(t, err)
-		for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(string(content), -1) {
+	for _, page := range pages(t) {
+		for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(proseOf(t, page), -1) {
 			require.True(t, tests[name], "%s names %s, which does not exist", page, name)
+		}
+	}
+}
+
+// A reader who begins today needs no history, so the manual keeps it on three pages.
+func TestDocumentsLeaveEarlierReleasesToThreePages(t *testing.T) {
+	allowed := []string{"CHANGELOG.md", "docs/formats.md", "docs/upgrading.md"}
+	notYetMoved := []string{"docs/queues.md", "docs/jetstream.md", "examples/kv/README.md"}
+	earlierRelease := regexp.MustCompile(`(?i)\breleases? \d|\b(first|earlier|previous|old|both) releases?\b`)
+	for _, page := range pages(t) {
+		if slices.Contains(allowed, page) || slices.Contains(notYetMoved, page) {
+			continue
+		}
+		if words := earlierRelease.FindString(proseOf(t, page)); words != "" {
+			t.Errorf("%s says %q, which belongs in docs/upgrading.md", page, words)
 		}
 	}
 }

@@ -48,4 +48,12 @@
 //   - The package does not find out which nodes are alive, and does not copy data.
 //   - Clients that choose their own keys can choose them so that all belong to one
 //     node, because the hash is public. Bounded and Spread limit the damage.
+//
+// # How a Ring places keys
+//
+// A key belongs to the nearest point of the ring in either direction, and its further
+// owners follow by distance. Other libraries take the next point clockwise, so they place
+// keys differently, even with the same hash function. Two half gaps vary less than one
+// whole gap: with 128 points for each node, the largest of 1,000 nodes has 1.20 to 1.25
+// times the average instead of 1.35 times, as if it had twice as many points.
 package ring

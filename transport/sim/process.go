@@ -18,7 +18,7 @@ import (
 // that does not run in a World gets the numbers of the standard library and the addresses of
 // the real network.
 
-// process has the World that runs now. docs/adr/0005 explains why it is a package variable.
+// process has the World that runs now. docs/simulation.md explains why it is a package variable.
 var process struct {
 	turn        sync.Mutex // held while a World runs
 	world       atomic.Pointer[World]
