@@ -22,7 +22,8 @@ type faultyDisk struct {
 // diskFaults stay with a disk when its node restarts.
 type diskFaults struct {
 	writeDelay, readDelay atomic.Int64
-	damaged               sync.Map // the set of keys that cannot be read until they are written
+	reads                 atomic.Int64 // calls of Get
+	damaged               sync.Map     // the set of keys that cannot be read until they are written
 }
 
 // faultsOf returns the faults of the disk that a node has now.
@@ -48,6 +49,7 @@ func (d *diskFaults) check(key string) error {
 func (faultyDisk) KeepsExpires() bool { return true }
 
 func (d faultyDisk) Get(key string) (quorum.Record, error) {
+	d.reads.Add(1)
 	stall(&d.readDelay)
 	if err := d.check(key); err != nil {
 		return quorum.Record{}, err

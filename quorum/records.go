@@ -121,6 +121,26 @@ func (r *records) get(ctx context.Context, key string) (Record, error) {
 	return r.read(key)
 }
 
+// savedEntry returns the entry of a key without reading its record. If ok is false, the entry may
+// not describe what is on the disk, and the caller must use get.
+func (r *records) savedEntry(key string) (e hashtree.Entry, ok bool) {
+	failures := r.failures.Load()
+	e, ok = r.trustedEntry(key)
+	r.mu.Lock()
+	_, updating := r.updates[key]
+	r.mu.Unlock()
+	return e, ok && !updating && r.failures.Load() == failures
+}
+
+// trustedEntry returns the entry of a key, unless the record is damaged or the Storage fails.
+func (r *records) trustedEntry(key string) (e hashtree.Entry, ok bool) {
+	if r.damaged.has(key) || r.writeErr.Load() != nil {
+		return hashtree.Entry{}, false
+	}
+	e, err := r.index.Get(key)
+	return e, err == nil
+}
+
 // read returns the record of a key, and notes if it is damaged. The caller has locked the key.
 func (r *records) read(key string) (Record, error) {
 	record, err := r.storage.Get(key)
@@ -148,12 +168,33 @@ func (r *records) isMissing(key string, record Record) bool {
 // Record removes the key. Updates of one key run one after the other. A damaged record
 // cannot be updated, unless it is lost. change then gets the zero Record.
 func (r *records) update(ctx context.Context, key string, change func(old Record) (Record, error)) (record Record, changed bool, err error) {
+	return r.updateAfter(ctx, key, r.read, change)
+}
+
+// overwrite is like update, for a change that keeps nothing of a record from before the Time t. It
+// does not read such a record, and change gets only a version from before t.
+func (r *records) overwrite(ctx context.Context, key string, t int64, change func(old Record) (Record, error)) (record Record, changed bool, err error) {
+	read := func(key string) (Record, error) {
+		switch e, ok := r.trustedEntry(key); {
+		case !ok || e.Time >= t:
+			return r.read(key)
+		case e.Key == "":
+			return Record{}, nil
+		default:
+			return Record{Version: Version{Time: e.Time, Logical: 1}}, nil // not zero, even if Time is
+		}
+	}
+	return r.updateAfter(ctx, key, read, change)
+}
+
+// updateAfter locks a key, and stores what change makes of the result of read.
+func (r *records) updateAfter(ctx context.Context, key string, read func(key string) (Record, error), change func(old Record) (Record, error)) (record Record, changed bool, err error) {
 	key = strings.Clone(key) // the index and the Storage keep it, and it may be part of a long string
 	if err := r.lock(ctx, key); err != nil {
 		return Record{}, false, err
 	}
 	defer r.unlock(key)
-	old, err := r.read(key)
+	old, err := read(key)
 	if err != nil && !r.isLost(key, err) {
 		return Record{}, false, err
 	}

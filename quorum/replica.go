@@ -133,15 +133,9 @@ func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRe
 	case getRecord:
 		a.record, err = n.records.get(ctx, q.key)
 	case getVersion:
-		if a.record, err = n.records.get(ctx, q.key); err != nil && n.records.isLost(q.key, err) {
-			err = nil // so that a write can replace it
-		}
-		if !a.record.Version.IsZero() {
-			a.digest = digestOf(q.key, a.record)
-		}
-		a.record.Value, a.record.Expires = nil, 0
+		a.record.Version, a.digest, err = n.versionOf(ctx, q.key)
 	case putRecord, repairRecord:
-		a.record, err = n.updateInView(ctx, v, q.key, func(s *core.State, old Record) (Record, error) { return n.applyWrite(s, q, old) })
+		a.record, err = n.storeInView(ctx, v, q)
 		a.record.Value, a.record.Expires = nil, 0
 	default:
 		a.record, err = n.model.handleSibling(ctx, v, q)
@@ -156,9 +150,43 @@ func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRe
 	return a, nil
 }
 
+// versionOf returns a version that is at least that of the record of a key, or zero if there is no
+// record. The digest is 0 for a record that is lost, so that a write can replace the record but no
+// read takes it for absent.
+func (n *node) versionOf(ctx context.Context, key string) (v Version, digest uint64, err error) {
+	// A Time in the future must not grow with every write, because the marks pass it only slowly.
+	if e, ok := n.records.savedEntry(key); ok && e.Time < n.wallClock.now() {
+		if e.Key == "" {
+			return Version{}, digestOf(key, Record{}), nil
+		}
+		return Version{Time: e.Time + 1}, e.Digest, nil // the index has only the Time
+	}
+	record, err := n.records.get(ctx, key)
+	if err != nil && n.records.isLost(key, err) {
+		return Version{}, 0, nil
+	}
+	return record.Version, digestOf(key, record), err
+}
+
+// storeInView stores the record of a request of the view v, and returns what the node then has.
+func (n *node) storeInView(ctx context.Context, v *placement.View, q *keyRequest) (Record, error) {
+	change := func(s *core.State, old Record) (Record, error) { return n.applyWrite(s, q, old) }
+	if v.Siblings {
+		return n.updateInView(ctx, v, q.key, change)
+	}
+	record, _, err := n.records.overwrite(ctx, q.key, q.record.Version.Time, n.inView(v, change))
+	return record, err
+}
+
 // updateInView updates a record for a request of the view v.
 func (n *node) updateInView(ctx context.Context, v *placement.View, key string, change func(s *core.State, old Record) (Record, error)) (Record, error) {
-	record, _, err := n.records.update(ctx, key, func(old Record) (Record, error) {
+	record, _, err := n.records.update(ctx, key, n.inView(v, change))
+	return record, err
+}
+
+// inView returns a change that fails unless the node may still write in the view v.
+func (n *node) inView(v *placement.View, change func(s *core.State, old Record) (Record, error)) func(old Record) (Record, error) {
+	return func(old Record) (Record, error) {
 		s := n.state.load()
 		if s.View() != v {
 			return old, core.ErrViewChanged
@@ -167,8 +195,7 @@ func (n *node) updateInView(ctx context.Context, v *placement.View, key string, 
 			return old, err
 		}
 		return change(s, old)
-	})
-	return record, err
+	}
 }
 
 // applyWrite returns the record that replaces old.

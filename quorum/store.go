@@ -256,8 +256,8 @@ func (s *Store) write(ctx context.Context, key string, record Record, after Vers
 }
 
 // newVersion returns a version that is newer than after and than all acknowledged
-// writes of the key, even if their tombstones are removed. current is the newest
-// version that the owners have or may have had.
+// writes of the key, even if their tombstones are removed. current is at least the
+// newest version that the owners have or may have had.
 func (s *Store) newVersion(ctx context.Context, key string, after Version) (v, current Version, err error) {
 	r := s.newRound(keyRequest{kind: getVersion, key: key})
 	defer r.end(nil)

@@ -24,7 +24,7 @@ const (
 type requestKind uint8
 
 const (
-	getVersion    requestKind = iota + 1 // keyRequest: return the version
+	getVersion    requestKind = iota + 1 // keyRequest: return the digest, and the version or a later one
 	getRecord                            // keyRequest: return the record
 	putRecord                            // keyRequest: store a new write
 	repairRecord                         // keyRequest: store a record that was read from a node

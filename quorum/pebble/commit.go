@@ -1,6 +1,7 @@
 package pebble
 
 import (
+	"cmp"
 	"encoding/binary"
 	"runtime"
 	"sync"
@@ -80,6 +81,11 @@ func (s *Storage) write(changes []change) error {
 	}
 	_ = s.count.set(s.count.n + 1) // the file may have a lower count
 	s.sums.update(buckets, totals)
+	for _, c := range changes {
+		if key := cmp.Or(c.entry.Key, c.old.Key); key != "" {
+			s.entries.set(key, c.entry)
+		}
+	}
 	return b.Close()
 }
 

@@ -4,6 +4,8 @@ import (
 	"errors"
 	"iter"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/quorum/internal/hashtree"
 	"github.com/parley-go/parley/ring"
@@ -24,14 +26,23 @@ func (x index) Err() error {
 	return withDirectory(x.s.dir, x.s.files.failure())
 }
 
-// Get computes the entry from the record, which the node has usually just read.
 func (x index) Get(key string) (e hashtree.Entry, err error) {
-	r, err := x.s.Get(key)
-	if !errors.Is(err, quorum.ErrCorrupt) {
+	err = x.s.use(func() (err error) {
+		e, err = x.s.entries.get(key, func() (hashtree.Entry, error) { return x.readEntry(key) })
+		return err
+	})
+	return e, err
+}
+
+// readEntry computes the entry from the record, so that the cache of blocks need not hold the stored
+// entries, too. The caller is in use.
+func (x index) readEntry(key string) (e hashtree.Entry, err error) {
+	r, err := x.s.readRecord(key)
+	if !errors.Is(err, quorum.ErrCorrupt) && !pebble.IsCorruptionError(err) {
 		return entryOf(key, r), err
 	}
 	stored := entryKey(hashTag, ring.Hash(key), key)
-	err = x.s.read(stored, func(value []byte) (err error) {
+	err = readValue(x.s.db, stored, func(value []byte) (err error) {
 		e, err = decodeEntry(stored, value)
 		return err
 	})

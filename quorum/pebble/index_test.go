@@ -24,6 +24,11 @@ func requireIndexMatchesRecords(t *testing.T, s *Storage, random *rand.Rand) {
 	require.Equal(t, want.Totals().Keys, x.Totals().Keys)
 	require.Equal(t, want.Totals().Tombstones, x.Totals().Tombstones)
 	require.GreaterOrEqual(t, x.Totals().Newest, want.Totals().Newest)
+	for i := range 4000 {
+		e, err := x.Get(key(i))
+		require.NoError(t, err)
+		require.Equal(t, want.Get(key(i)), e)
+	}
 	for i := range 20 {
 		spans := hashtree.From(0)
 		if i > 0 && len(all) > 0 {

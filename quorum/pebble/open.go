@@ -18,8 +18,12 @@ import (
 	"github.com/parley-go/parley/quorum"
 )
 
-// DefaultCacheBytes is the default of Config.CacheBytes.
+// DefaultCacheBytes is the memory for recent writes and for blocks of tables, unless
+// Config.CacheBytes is set.
 const DefaultCacheBytes = 96 << 20
+
+// defaultEntryBytes is the size of an entryCache for a million keys.
+const defaultEntryBytes = 40 << 20
 
 // memTableBytes is the size of the recent writes that Pebble sorts in memory, and so about the
 // size of the log that it reads after a crash. It counts two of them toward the cache.
@@ -36,16 +40,27 @@ var ErrLocked = errors.New("directory is in use")
 
 // Config configures a [Storage]. The zero value is a good default.
 type Config struct {
-	// CacheBytes is the memory for recent writes and for blocks of tables: at least 40 MiB, default
-	// [DefaultCacheBytes]. Reads and writes are faster if it has 4 bytes or more for each key.
+	// CacheBytes is the memory for recent writes, for blocks of tables and for the versions of keys: at
+	// least 40 MiB. The default is [DefaultCacheBytes], and 40 MiB more for the versions of a million
+	// keys. A write needs no read from the disk if CacheBytes is 32 MiB plus 100 bytes for each key.
+	// Reads are slower if it has less than 7 bytes for each key.
 	CacheBytes int64
 	// Logger receives the errors of Pebble's background work, and its other messages at the level
 	// debug: default none.
 	Logger *slog.Logger
 }
 
-// Open opens a directory, and creates it if it does not exist. It reads no records. A new Storage
-// needs a directory without files, except for hidden ones.
+// splitCache returns the bytes for the entryCache, and those for Pebble.
+func (c Config) splitCache() (entries, rest int64) {
+	if c.CacheBytes == 0 {
+		return defaultEntryBytes, DefaultCacheBytes
+	}
+	entries = (c.CacheBytes - 2*memTableBytes) / 5 * 2
+	return entries, c.CacheBytes - entries
+}
+
+// Open opens a directory, and creates it if it does not exist. It reads no records, and fills its
+// cache in the background. A new Storage needs a directory without files, except for hidden ones.
 //
 // Errors: [ErrLocked], [quorum.ErrInvalid], [quorum.ErrCorrupt], [quorum.ErrNewerFormat],
 // and those of the file system and of Pebble. Open needs free space for the writes in its log, at most
@@ -123,6 +138,9 @@ func open(files vfs.FS, dir string, c Config) (*Storage, error) {
 		}
 		return nil, err
 	}
+	entryBytes, _ := c.splitCache()
+	s.entries = newEntryCache(entryBytes)
+	s.startLoadingEntries()
 	return s, nil
 }
 
@@ -165,10 +183,11 @@ func (s *Storage) open(c Config) error {
 }
 
 func (s *Storage) options(c Config) *pebble.Options {
+	_, cacheBytes := c.splitCache()
 	o := &pebble.Options{
 		FS:                    s.files,
 		FormatMajorVersion:    pebble.FormatTableFormatV6, // can tell a damaged log from one that a crash has cut short
-		CacheSize:             cmp.Or(c.CacheBytes, DefaultCacheBytes),
+		CacheSize:             cacheBytes,
 		Merger:                countMerger,
 		MemTableSize:          memTableBytes,
 		L0StopWritesThreshold: 32,

@@ -25,7 +25,8 @@ type Storage struct {
 	db    *pebble.DB
 
 	sums    sums
-	recent  recentRecords
+	entries *entryCache
+	loading sync.WaitGroup // of entries
 	commits commitQueue
 	count   commitCount // guarded by commits.running
 
@@ -123,14 +124,19 @@ func ascendValues(db *pebble.DB, lower, upper []byte, visit func(key, value []by
 // the error is [quorum.ErrCorrupt] until Put or Delete replaces it.
 func (s *Storage) Get(key string) (r quorum.Record, err error) {
 	err = s.use(func() (err error) {
-		r, err = s.recent.get(key, func() (r quorum.Record, err error) {
-			if s.sums.mayHave(key) {
-				err = readValue(s.db, recordKey(key), r.UnmarshalBinary)
-			}
-			return r, err
-		})
+		if s.entries.mayHave(key) {
+			r, err = s.readRecord(key)
+		}
 		return err
 	})
+	return r, err
+}
+
+// readRecord searches Pebble for the record of key. The caller is in use.
+func (s *Storage) readRecord(key string) (r quorum.Record, err error) {
+	if s.sums.mayHave(key) {
+		err = readValue(s.db, recordKey(key), r.UnmarshalBinary)
+	}
 	return r, err
 }
 
@@ -170,11 +176,7 @@ func (s *Storage) replace(key string, r quorum.Record, encoded []byte) error {
 	if err != nil {
 		return err
 	}
-	if err := s.commit(change{key: recordKey(key), value: encoded, old: old, entry: entryOf(key, r)}); err != nil {
-		return err
-	}
-	s.recent.set(key, r)
-	return nil
+	return s.commit(change{key: recordKey(key), value: encoded, old: old, entry: entryOf(key, r)})
 }
 
 // KeepsExpires reports true; see [quorum.Storage].
@@ -253,6 +255,7 @@ func (s *Storage) SaveState(state []byte) error {
 // Close waits for the calls in progress and closes the directory. Close the store first.
 // Close may be called more than once.
 func (s *Storage) Close() error {
+	defer s.loading.Wait() // which ends at its next use
 	s.inUse.Lock()
 	defer s.inUse.Unlock()
 	if s.closed {

@@ -22,7 +22,7 @@ const (
 
 func bucketOf(hash uint64) uint16 { return uint16(hash >> bucketShift) }
 
-// sums is the only part of the index that is in memory. It is safe for concurrent use.
+// sums is the part of the index that is always in memory. It is safe for concurrent use.
 type sums struct {
 	mu       sync.RWMutex
 	totals   hashtree.Totals

@@ -1,0 +1,187 @@
+package pebble
+
+import (
+	"hash/maphash"
+	"math/bits"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"unsafe"
+
+	"github.com/parley-go/parley/quorum/internal/hashtree"
+	"github.com/parley-go/parley/ring"
+)
+
+// An entryCache has the entries of as many keys as fit into a fixed size, so that most writes and
+// most questions for a version need no search in Pebble. It is safe for concurrent use.
+//
+// The cache keeps no keys. One hash of a key chooses a set, and a second one of 64 bits tells the
+// keys of that set apart. Both have random seeds, so keys with the same ring.Hash do not collide,
+// and no client can construct keys that do.
+type entryCache struct {
+	setSeed, tagSeed maphash.Seed
+	sets             []entrySet
+	loaded           atomic.Bool // every entry on the disk has been added
+}
+
+const slotsPerSet = 16
+
+type entrySet struct {
+	mu      sync.Mutex
+	writes  uint32              // of all keys of this set
+	victim  uint8               // the slot to evict next
+	evicted bool                // the set may lack keys that have a record
+	tags    [slotsPerSet]uint64 // 0: the slot is free
+	slots   [slotsPerSet]entrySlot
+}
+
+type entrySlot struct {
+	digest  uint64
+	time    int64
+	expires int64 // or one of the following constants
+}
+
+const (
+	slotDeleted  = -1 // the record is a tombstone
+	slotNoRecord = -2
+)
+
+func slotOf(e hashtree.Entry) entrySlot {
+	switch {
+	case e.Key == "":
+		return entrySlot{expires: slotNoRecord}
+	case e.Deleted:
+		return entrySlot{e.Digest, e.Time, slotDeleted}
+	}
+	return entrySlot{e.Digest, e.Time, e.Expires}
+}
+
+func (s entrySlot) entry(key string) hashtree.Entry {
+	if s.expires == slotNoRecord {
+		return hashtree.Entry{}
+	}
+	return hashtree.Entry{
+		Key: key, Hash: ring.Hash(key), Digest: s.digest, Time: s.time, Expires: max(s.expires, 0), Deleted: s.expires == slotDeleted,
+	}
+}
+
+func newEntryCache(bytes int64) *entryCache {
+	sets := make([]entrySet, max(bytes/int64(unsafe.Sizeof(entrySet{})), 1))
+	return &entryCache{setSeed: maphash.MakeSeed(), tagSeed: maphash.MakeSeed(), sets: sets}
+}
+
+func (c *entryCache) capacity() int { return len(c.sets) * slotsPerSet }
+
+func (c *entryCache) locate(key string) (set *entrySet, tag uint64) {
+	i, _ := bits.Mul64(maphash.String(c.setSeed, key), uint64(len(c.sets)))
+	return &c.sets[i], max(maphash.String(c.tagSeed, key), 1)
+}
+
+// isComplete reports whether a set has all its keys that have a record. The caller holds set.mu.
+func (c *entryCache) isComplete(set *entrySet) bool { return c.loaded.Load() && !set.evicted }
+
+// find returns the slot of a key, if the cache knows the key. The caller holds set.mu.
+func (c *entryCache) find(set *entrySet, tag uint64) (_ entrySlot, known bool) {
+	if i := slices.Index(set.tags[:], tag); i >= 0 {
+		return set.slots[i], true
+	}
+	return entrySlot{expires: slotNoRecord}, c.isComplete(set)
+}
+
+// mayHave reports false if the cache knows that a key has no record.
+func (c *entryCache) mayHave(key string) bool {
+	set, tag := c.locate(key)
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	slot, known := c.find(set, tag)
+	return !known || slot.expires != slotNoRecord
+}
+
+// get returns the entry of a key. It calls load unless it knows the key.
+func (c *entryCache) get(key string, load func() (hashtree.Entry, error)) (hashtree.Entry, error) {
+	set, tag := c.locate(key)
+	set.mu.Lock()
+	slot, known := c.find(set, tag)
+	writes := set.writes
+	set.mu.Unlock()
+	if known {
+		return slot.entry(key), nil
+	}
+	e, err := load()
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	if err == nil && set.writes == writes { // otherwise the entry may be outdated
+		c.keep(set, tag, slotOf(e))
+	}
+	return e, err
+}
+
+// set is told the entry that a key has on the disk. No commit may run at the same time.
+func (c *entryCache) set(key string, e hashtree.Entry) {
+	set, tag := c.locate(key)
+	set.mu.Lock()
+	defer set.mu.Unlock()
+	set.writes++
+	c.keep(set, tag, slotOf(e))
+}
+
+// keep stores a slot, and evicts another one if the set is full. The caller holds set.mu.
+func (c *entryCache) keep(set *entrySet, tag uint64, slot entrySlot) {
+	i := slices.Index(set.tags[:], tag)
+	if slot.expires == slotNoRecord && c.isComplete(set) {
+		if i >= 0 {
+			set.tags[i] = 0
+		}
+		return
+	}
+	if i < 0 {
+		i = slices.Index(set.tags[:], 0)
+	}
+	if i < 0 {
+		i = int(set.victim)
+		set.victim = (set.victim + 1) % slotsPerSet
+		set.evicted = true
+	}
+	set.tags[i], set.slots[i] = tag, slot
+}
+
+// startLoadingEntries fills the cache in the background. If there are far more keys than fit, the
+// cache fills with those that are used instead.
+func (s *Storage) startLoadingEntries() {
+	totals := s.sums.getTotals()
+	switch records := totals.Keys + totals.Tombstones; {
+	case records == 0:
+		s.entries.loaded.Store(true)
+	case records <= 2*s.entries.capacity():
+		s.loading.Go(s.loadEntries)
+	}
+}
+
+// loadEntries gives up after an error, because the disk can answer for the missing entries.
+func (s *Storage) loadEntries() {
+	for from := []byte{hashTag}; from != nil; {
+		var err error
+		if from, err = s.loadPageOfEntries(from); err != nil {
+			return
+		}
+	}
+	s.entries.loaded.Store(true)
+}
+
+// loadPageOfEntries returns where the next page begins, or nil after the last one.
+func (s *Storage) loadPageOfEntries(from []byte) (next []byte, err error) {
+	const pageSize = 1024
+	s.commits.running.Lock()
+	defer s.commits.running.Unlock()
+	loaded := 0
+	err = index{s}.ascend(from, []byte{hashTag + 1}, func(e hashtree.Entry) bool {
+		if loaded == pageSize {
+			next = entryKey(hashTag, e.Hash, e.Key)
+			return false
+		}
+		s.entries.set(e.Key, e)
+		loaded++
+		return true
+	})
+	return next, err
+}
