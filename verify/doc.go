@@ -17,7 +17,7 @@
 //   - quorum_commands_test.go restores the backups of kv, and aborts a change of its nodes.
 //   - operate follows the runbooks with the command parley, and tests the page of package admin.
 //   - pipeline_test.go checks with porcupine that pipelined commands keep their order.
-//   - start/ follows docs/getting-started.md.
+//   - start/ follows docs/getting-started.md, and builds the examples that users are told to copy.
 //   - restart_test.go restarts servers under load, and allows no command to fail.
 //   - durable/ kills Raft nodes whose state machine is a bbolt database.
 //   - pubsub/ kills a process with a durable log while callers append and a group consumes.

@@ -42,12 +42,12 @@ func run(out io.Writer) error {
 	}
 	for i, r := range results[2] {
 		if r.failed > 0.005 || r.p99 > 10*time.Millisecond {
-			return fmt.Errorf("latency-aware: callers notice that %s %s", faulty, phases()[i].name)
+			return fmt.Errorf("latency-aware: too many calls fail or are slow when %s %s", faulty, phases()[i].name)
 		}
 	}
 	if last := results[2][4]; last.faultyShare < 0.05 {
 		return fmt.Errorf("latency-aware: %s has recovered and gets only %.1f%% of the calls", faulty, 100*last.faultyShare)
 	}
-	fmt.Fprintln(out, "OK: with latency-aware, callers never notice the problem.")
+	fmt.Fprintln(out, "OK: with latency-aware, at most 0.5% of the calls fail, and the p99 latency stays at 10ms.")
 	return nil
 }

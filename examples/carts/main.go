@@ -1,7 +1,7 @@
 // Command carts shows what a conflict-free replicated data type (CRDT) is for.
 //
 // Ann and Ben share a shopping cart. Each phone has a copy, and so has a tablet in the kitchen.
-// Everybody can change the cart while offline. So the copies differ, and have to be merged later.
+// Each of them can change the cart while offline. So the copies differ, and have to be merged later.
 //
 // If the latest copy won, Ben's bread would be lost because Ann changed her copy a second later. A
 // CRDT merges the changes instead. The cart is a crdt.ORSet, a set with one rule for conflicts: if

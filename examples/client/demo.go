@@ -25,8 +25,8 @@ func faults() []fault {
 			time.Sleep(100 * time.Millisecond)
 			hello(w, r)
 		}},
-		{"is full", status(http.StatusServiceUnavailable)},
-		{"fails", status(http.StatusBadGateway)},
+		{"answers 503", status(http.StatusServiceUnavailable)},
+		{"answers 502", status(http.StatusBadGateway)},
 		{"hangs", func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }},
 		{"is gone", nil},
 	}

@@ -6,7 +6,8 @@
 // the others replace it. Later it is killed, and returns with an empty disk. The client checks
 // every receipt, and one again from a file when no bank runs any more.
 //
-// To begin a service, copy ledger.go and the function serve in bank.go.
+// To begin a service, copy the state machine in ledger.go. The function serve in bank.go shows how
+// to start a node on it.
 package main
 
 import (

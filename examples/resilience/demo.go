@@ -22,7 +22,7 @@ func run(t *testing.T, o options, out io.Writer) error {
 	if err := judge(runs[len(runs)-1]); err != nil {
 		return err
 	}
-	fmt.Fprintln(out, "OK: with all protections, the server survives the overload.")
+	fmt.Fprintln(out, "OK: with all protections, the server answers what it can in the overload, and recovers after it.")
 	return nil
 }
 

@@ -13,6 +13,7 @@
 //   - An adaptive limit in the server rejects the calls that it cannot answer in time. It finds the
 //     limit itself, by measuring the latency.
 //
+// Read client.go, which has the protections. This file only starts the simulator, as a test would.
 // Time is simulated, so the same seed gives the same run:
 //
 //	go -C examples run ./resilience

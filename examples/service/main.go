@@ -4,7 +4,7 @@
 //
 //	go -C examples run ./service demo   # three processes go through a rolling restart
 //
-// This file starts the parts. The business logic is in stock.go and api.go: replace it by yours.
+// This file starts the parts. The business logic is in stock.go and api.go: replace it with yours.
 // README.md shows how to run the nodes yourself, and docs/deployment.md how to deploy them.
 package main
 

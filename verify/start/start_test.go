@@ -1,5 +1,6 @@
 // Package start follows docs/getting-started.md as a reader does: it saves the code of the page
-// in a new module, and runs the commands of the page.
+// in a new module, and runs the commands of the page. It also builds the examples that users are
+// told to copy.
 package start
 
 import (
@@ -31,10 +32,7 @@ var (
 func TestGettingStarted(t *testing.T) {
 	page, err := os.ReadFile("../../docs/getting-started.md")
 	require.NoError(t, err)
-	clone, err := filepath.Abs("../..")
-	require.NoError(t, err)
-	top := t.TempDir()
-	require.NoError(t, os.Symlink(clone, filepath.Join(top, "parley")))
+	top := folderWithClone(t)
 
 	dir, printed := top, ""
 	for _, block := range codeBlock.FindAllStringSubmatch(string(page), -1) {
@@ -66,6 +64,15 @@ func TestGettingStarted(t *testing.T) {
 		require.Contains(t, output, `a is cut off, but reads "green"`)
 		require.Contains(t, output, "SIM_SEED=")
 	})
+}
+
+// folderWithClone returns a new folder that has this repository under the name parley.
+func folderWithClone(t *testing.T) string {
+	clone, err := filepath.Abs("../..")
+	require.NoError(t, err)
+	top := t.TempDir()
+	require.NoError(t, os.Symlink(clone, filepath.Join(top, "parley")))
+	return top
 }
 
 func shell(t *testing.T, dir, script string) (string, error) {
