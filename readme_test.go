@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The code in README.md and in the pages for users is copied from tested Examples, or from
+// The code in README.md and in the pages for users is copied from tests and Examples, or from
 // docs/getting-started.md, whose code verify/start runs. A line of three dots stands for
 // what is left out.
 func TestDocumentsShowTestedCode(t *testing.T) {
@@ -20,14 +20,12 @@ func TestDocumentsShowTestedCode(t *testing.T) {
 	gettingStarted, err := os.ReadFile("docs/getting-started.md")
 	require.NoError(t, err)
 	source.WriteString(unindented(string(gettingStarted)))
-	for _, f := range sources(t, ".") {
-		if f.test {
-			content, err := os.ReadFile(f.path)
-			require.NoError(t, err)
-			source.WriteString(unindented(string(content)))
-		}
+	for _, code := range testFiles(t) {
+		source.WriteString(unindented(code))
 	}
-	for _, page := range []string{"README.md", "docs/resilience.md", "docs/save-load-restart.md"} {
+	for _, page := range []string{
+		"README.md", "SECURITY.md", "docs/admin.md", "docs/resilience.md", "docs/save-load-restart.md", "docs/simulation.md",
+	} {
 		content, err := os.ReadFile(page)
 		require.NoError(t, err)
 		blocks := strings.Split(string(content), "```go\n")[1:]
@@ -35,10 +33,25 @@ func TestDocumentsShowTestedCode(t *testing.T) {
 		for _, block := range blocks {
 			code, _, _ := strings.Cut(block, "```")
 			for part := range strings.SplitSeq(unindented(code), "\n...\n") {
-				require.Contains(t, source.String(), strings.TrimSpace(part), page)
+				if !strings.Contains(source.String(), strings.TrimSpace(part)) {
+					t.Errorf("%s shows code that is in no test:\n%s", page, part)
+				}
 			}
 		}
 	}
+}
+
+// testFiles returns the contents of the test files of all modules.
+func testFiles(t *testing.T) (contents []string) {
+	require.NoError(t, filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
+		if err != nil || !strings.HasSuffix(path, "_test.go") {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		contents = append(contents, string(content))
+		return err
+	}))
+	return contents
 }
 
 // unindented removes the white space at the beginning of each line.
@@ -54,16 +67,11 @@ func unindented(code string) string {
 func TestDocumentsNameExistingTests(t *testing.T) {
 	tests := map[string]bool{}
 	declaration := regexp.MustCompile(`\nfunc (Test\w+)`)
-	require.NoError(t, filepath.WalkDir(".", func(path string, _ fs.DirEntry, err error) error {
-		if err != nil || !strings.HasSuffix(path, "_test.go") {
-			return err
+	for _, code := range testFiles(t) {
+		for _, match := range declaration.FindAllStringSubmatch(code, -1) {
+			tests[match[1]] = true
 		}
-		content, err := os.ReadFile(path)
-		for _, match := range declaration.FindAllSubmatch(content, -1) {
-			tests[string(match[1])] = true
-		}
-		return err
-	}))
+	}
 	for _, page := range pages(t) {
 		for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(proseOf(t, page), -1) {
 			require.True(t, tests[name], "%s names %s, which does not exist", page, name)

@@ -1,6 +1,7 @@
-// Command parley operates the nodes of a service that is built with this library.
+// Command parley operates the nodes of a service that is built with this library. In a clone of
+// the repository:
 //
-//	go install github.com/parley-go/parley/cmd/parley@latest
+//	go install ./cmd/parley
 //	parley status -addr 127.0.0.1:7070
 //
 // Most commands talk to the handler of package admin in a running node. The others make certificates,
