@@ -7,6 +7,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/quorum"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 // diskReads returns how many records a, b and c read together while f runs.
@@ -28,6 +29,107 @@ func TestAWriteReadsNoRecord(t *testing.T) {
 			require.Zero(t, c.diskReads(func() { c.putKeys("a", value) }))
 			c.requireKeys("b", value)
 			c.wait(time.Second)
+		}
+	})
+}
+
+func TestAReadAsksOnePeerAndReadsOneRecord(t *testing.T) {
+	simulate(t, quorum.Config{RepairInterval: time.Hour}, func(t *testing.T, c *world) {
+		c.putKeys("a", "v")
+		c.wait(10 * time.Millisecond)
+		for _, name := range abc {
+			c.get(name, "absent") // the first read asks all owners
+			c.wait(10 * time.Millisecond)
+			began := c.Elapsed()
+			require.EqualValues(t, 31, c.diskReads(func() {
+				c.requireKeys(name, "v")
+				require.Empty(t, c.get(name, "absent"))
+				require.Less(t, c.Elapsed()-began, 32*2*time.Millisecond, "each read takes one round trip")
+			}))
+		}
+	})
+}
+
+func TestAFailingOwnerDelaysOnlyOneReadBriefly(t *testing.T) {
+	for _, fail := range []func(c *world, name string){
+		func(c *world, name string) { c.stop(name, false) },
+		func(c *world, name string) { c.Hold("a", name) },
+	} {
+		for _, name := range []string{"b", "c"} {
+			simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+				c.putKeys("a", "v")
+				fail(c, name)
+				began := c.Elapsed()
+				c.requireKeys("a", "v")
+				require.Less(t, c.Elapsed()-began, 30*2*time.Millisecond+15*time.Millisecond)
+			})
+		}
+	}
+}
+
+func TestReadsGoAroundAStalledDiskOfTheirOwnNode(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.putKeys("a", "v")
+		c.faultsOf("a").readDelay.Store(int64(time.Second))
+		began := c.Elapsed()
+		c.requireKeys("a", "v")
+		require.Less(t, c.Elapsed()-began, 30*2*time.Millisecond+15*time.Millisecond)
+		c.wait(2 * time.Second)
+	})
+}
+
+func TestReadsFindTheNearestPeer(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.putKeys("a", "v")
+		for _, link := range []struct{ near, far string }{{"b", "c"}, {"c", "b"}} {
+			c.Link("a", link.near).Set(sim.Faults{Delay: sim.Constant(time.Millisecond)})
+			c.Link("a", link.far).Set(sim.Faults{Delay: sim.Constant(2 * time.Millisecond)})
+			c.wait(2 * time.Second)
+			began := c.Elapsed()
+			c.requireKeys("a", "v")
+			require.Less(t, c.Elapsed()-began, 31*2*time.Millisecond)
+		}
+	})
+}
+
+// The node that reads and the peer that it prefers must not settle on a value that only the peer has.
+func TestAReadOfTwoOwnersThatDifferWritesBack(t *testing.T) {
+	for _, holder := range abc {
+		simulate(t, quorum.Config{RepairInterval: time.Hour}, func(t *testing.T, c *world) {
+			c.put("a", "k", "old")
+			c.wait(10 * time.Millisecond)
+			for _, name := range abc {
+				if name != holder {
+					c.failing.Store(name, "Put")
+				}
+			}
+			_, err := c.stores["a"].Put(t.Context(), "k", []byte("new"), quorum.Version{})
+			require.ErrorIs(t, err, quorum.ErrUncertain)
+			c.failing.Clear()
+			first := c.get("a", "k")
+			c.stop(holder, false)
+			for _, name := range abc {
+				if name != holder && first == "new" {
+					require.Equal(t, "new", c.get(name, "k"))
+				}
+			}
+			require.True(t, first == "new" || holder != "a", "a has not asked itself")
+		})
+	}
+}
+
+func TestTheDigestOfALostRecordIsNotThatOfAnAbsentOne(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.stop("c", false)
+		c.put("a", "k", "v")
+		c.damage("k", "a", "b")
+		c.restart("c")
+		for range 3 {
+			c.wait(5 * time.Second)
+			for range 2 { // the first read after a pause asks all owners
+				_, err := c.stores["c"].Get(t.Context(), "k")
+				require.ErrorIs(t, err, quorum.ErrCorrupt)
+			}
 		}
 	})
 }

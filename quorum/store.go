@@ -86,7 +86,9 @@ type Write struct {
 // If R+W > N, reads and writes of a key are linearizable: a read returns the newest
 // write that was acknowledged before it began, or a newer one, and later reads
 // return nothing older. For this, Get waits until W owners have the value that it
-// returns. It updates the remaining owners in the background.
+// returns. It usually asks only R owners, and the other ones if these fail, differ or
+// are late. If R+W <= N, Get asks all owners, and updates those with an older value in
+// the background.
 //
 // Errors: a *[QuorumError], [ErrInvalid], [ErrClosed], or the error of ctx if it has
 // ended already.
@@ -153,7 +155,11 @@ func (s *Store) readRecord(ctx context.Context, key string, options Read, rememb
 		return remembered != nil && !remembered.matches(t.newest().record.Version)
 	}
 	r := s.newRound(keyRequest{kind: getRecord, key: key})
-	if err := r.run(ctx, func(t *tally, assumed placement.OwnerSet) count {
+	run := r.runHedged
+	if options.R+w <= s.config.N {
+		run = r.run // the result may be old, so the owners need the repair that a read of all of them brings
+	}
+	if err := run(ctx, func(t *tally, assumed placement.OwnerSet) count {
 		c := t.countSide(t.view.ReadSide(), options.R, assumed)
 		mayMatch := remembered != nil && remembered.version != 0 && assumed&^t.answered != 0
 		if mayMatch || !needsQuorum(t) {
@@ -261,7 +267,7 @@ func (s *Store) write(ctx context.Context, key string, record Record, after Vers
 func (s *Store) newVersion(ctx context.Context, key string, after Version) (v, current Version, err error) {
 	r := s.newRound(keyRequest{kind: getVersion, key: key})
 	defer r.end(nil)
-	if err := r.run(ctx, (*tally).countOverlap); err != nil {
+	if err := r.runHedged(ctx, (*tally).countOverlap); err != nil {
 		return Version{}, Version{}, err
 	}
 	current = r.newest().record.Version
