@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"math"
 	"regexp"
 	"slices"
@@ -53,8 +54,9 @@ func parse(output string) (results []result, err error) {
 const ours = "parley"
 
 // writeTables prints a table for each benchmark, with a row for each parameter and
-// unit, and a column for each implementation. Ours is the first column.
-func writeTables(w io.Writer, results []result) {
+// unit, and a column for each implementation. Ours is the first column. A benchmark
+// without ours has no table. The notes stand above the tables of their names.
+func writeTables(w io.Writer, results []result, notes map[string]string) {
 	for len(results) > 0 {
 		name := results[0].name
 		var group, rest []result
@@ -65,36 +67,40 @@ func writeTables(w io.Writer, results []result) {
 				rest = append(rest, r)
 			}
 		}
-		writeTable(w, name, group)
+		writeTable(w, name, notes[name], group)
 		results = rest
 	}
 }
 
-func writeTable(w io.Writer, name string, group []result) {
+func writeTable(w io.Writer, name, note string, group []result) {
 	impls := unique(group, func(r result) string { return r.impl })
-	if i := slices.Index(impls, ours); i > 0 {
-		impls = slices.Insert(slices.Delete(impls, i, i+1), 0, ours)
+	i := slices.Index(impls, ours)
+	if i < 0 {
+		return
 	}
-	fmt.Fprintf(w, "\n### %s\n\n| | unit | %s | lead |\n|---|---|%s---:|\n", name, strings.Join(impls, " | "), strings.Repeat("---:|", len(impls)))
+	impls = slices.Insert(slices.Delete(impls, i, i+1), 0, ours)
+	fmt.Fprintf(w, "\n### %s\n\n", name)
+	if note != "" {
+		fmt.Fprintln(w, note)
+	}
+	fmt.Fprintf(w, "| | unit | %s | lead |\n|---|---|%s---:|\n", strings.Join(impls, " | "), strings.Repeat("---:|", len(impls)))
 	for _, params := range unique(group, func(r result) string { return r.params }) {
 		for _, unit := range unitsOf(group, params) {
 			cells := make([]float64, len(impls))
 			for i, impl := range impls {
 				cells[i] = find(group, params, impl, unit)
 			}
-			if unit == "allocs/op" && slices.Max(cells) == 0 {
-				continue // no implementation allocates
-			}
-			fmt.Fprintf(w, "| %s | %s |", strings.ReplaceAll(params, "/", ", "), unit)
+			label, format := presentation(unit)
+			fmt.Fprintf(w, "| %s | %s |", strings.ReplaceAll(params, "/", ", "), label)
 			best := bestOf(cells, unit)
 			for _, v := range cells {
 				switch {
 				case v < 0:
 					fmt.Fprint(w, " |")
 				case v == best:
-					fmt.Fprintf(w, " **%s** |", number(v))
+					fmt.Fprintf(w, " **%s** |", format(v))
 				default:
-					fmt.Fprintf(w, " %s |", number(v))
+					fmt.Fprintf(w, " %s |", format(v))
 				}
 			}
 			fmt.Fprintf(w, " %s |\n", lead(cells, impls, unit))
@@ -141,7 +147,7 @@ func lead(cells []float64, impls []string, unit string) string {
 	if moreIsBetter(unit) {
 		us, peer = peer, us
 	}
-	if us <= 0 || peer < 0 {
+	if us <= 0 || peer <= 0 {
 		return ""
 	}
 	if peer/us > 100 {
@@ -168,23 +174,28 @@ func median(v []float64) float64 {
 	return (s[(len(s)-1)/2] + s[len(s)/2]) / 2
 }
 
-// unitsOf lists the units that were measured with the given parameters: time first,
-// then the benchmark's own units, then allocations. It leaves out bytes.
-func unitsOf(group []result, params string) (units []string) {
+// unitsOf lists the units that a table shows for the given parameters. If a rate was measured, these
+// are the rates and the 99th percentile. Otherwise they are all but those of allocations.
+func unitsOf(group []result, params string) []string {
+	var units []string
 	for _, r := range group {
-		if r.params != params {
-			continue
-		}
-		for unit := range r.values {
-			if unit != "B/op" && !slices.Contains(units, unit) {
-				units = append(units, unit)
-			}
+		if r.params == params {
+			units = slices.AppendSeq(units, maps.Keys(r.values))
 		}
 	}
-	rank := func(unit string) string { return map[string]string{"ns/op": "0", "allocs/op": "z"}[unit] + unit }
-	slices.SortFunc(units, func(a, b string) int { return strings.Compare(rank(a), rank(b)) })
-	return units
+	slices.Sort(units)
+	units = slices.Compact(units)
+	rates := slices.DeleteFunc(slices.Clone(units), func(unit string) bool { return !moreIsBetter(unit) })
+	if len(rates) == 0 {
+		return slices.DeleteFunc(units, func(unit string) bool { return unit == "B/op" || unit == "allocs/op" })
+	}
+	if slices.Contains(units, p99) {
+		return append(rates, p99)
+	}
+	return rates
 }
+
+const p99 = "p99-µs"
 
 func unique(group []result, f func(result) string) (values []string) {
 	for _, r := range group {
@@ -195,16 +206,39 @@ func unique(group []result, f func(result) string) (values []string) {
 	return values
 }
 
+// presentation returns how a table names a unit, and how it prints its values.
+func presentation(unit string) (label string, format func(float64) string) {
+	switch unit {
+	case "ns/op":
+		return "time", duration
+	case p99:
+		return "p99", func(microseconds float64) string { return duration(microseconds * 1e3) }
+	}
+	return unit, number
+}
+
+// duration formats three significant digits, in the unit that fits.
+func duration(nanoseconds float64) string {
+	v := nanoseconds
+	for _, unit := range []string{"ns", "µs", "ms"} {
+		if v < 999.5 {
+			return fmt.Sprintf("%.3g %s", v, unit)
+		}
+		v /= 1000
+	}
+	return fmt.Sprintf("%.3g s", v)
+}
+
 // number formats three significant digits, with a suffix for large numbers.
 func number(v float64) string {
 	switch {
-	case v >= 1e9:
+	case v >= 999.5e6:
 		return fmt.Sprintf("%.3gG", v/1e9)
-	case v >= 1e6:
+	case v >= 999.5e3:
 		return fmt.Sprintf("%.3gM", v/1e6)
 	case v >= 1e4:
 		return fmt.Sprintf("%.3gk", v/1e3)
-	case v >= 1000:
+	case v >= 999.5:
 		return fmt.Sprintf("%.0f", v)
 	}
 	return fmt.Sprintf("%.3g", v)

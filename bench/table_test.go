@@ -13,27 +13,36 @@ BenchmarkOwner/nodes=10/impl=peer-2     100  57.0 ns/op   8 B/op  1 allocs/op  1
 BenchmarkOwner/nodes=10/impl=parley-2   100  10.0 ns/op   0 B/op  0 allocs/op  1.05 max/mean
 BenchmarkOwner/nodes=10/impl=parley-2   100  30.0 ns/op   0 B/op  0 allocs/op  1.05 max/mean
 BenchmarkOwner/nodes=10/impl=parley-2   100  14.0 ns/op   0 B/op  0 allocs/op  1.05 max/mean
-BenchmarkCalls/c=64/impl=parley-2       100  2000 ns/op   500000 calls/s
-BenchmarkCalls/c=64/impl=peer-2         100  20000 ns/op  50000 calls/s
-BenchmarkMerge/nodes=10/impl=parley-2   100  10 ns/op     0 allocs/op
-BenchmarkMerge/nodes=10/impl=peer-2     100  2000 ns/op   0 allocs/op
+BenchmarkCalls/c=64/impl=parley-2       100  2000 ns/op   500000 calls/s  5 p50-µs  14100 p99-µs
+BenchmarkCalls/c=64/impl=peer-2         100  20000 ns/op  50000 calls/s  50 p50-µs  900 p99-µs
+BenchmarkMerge/nodes=10/impl=parley-2   100  10 ns/op     2 loads/op
+BenchmarkMerge/nodes=10/impl=peer-2     100  1150000000 ns/op   0 loads/op
+BenchmarkBareDisk/files=1/impl=fdatasync-2  100  300 ns/op
 BenchmarkMoves/nodes=10/impl=parley-2   100  20000 ns/op  1.1 moved/ideal
 BenchmarkMoves/nodes=10/impl=peer-2     100  300000 ns/op  0.1 moved/ideal
 PASS`)
 	require.NoError(t, err)
 	var b strings.Builder
-	writeTables(&b, results)
+	writeTables(&b, results, map[string]string{"Calls": "The callers wait.\n"})
 	got := b.String()
 	require.Contains(t, got, "### Owner\n\n| | unit | parley | peer | lead |\n")
-	require.Contains(t, got, "| nodes=10 | ns/op | **14** | 57 | 4.1× |\n")
-	require.Contains(t, got, "| nodes=10 | allocs/op | **0** | 1 |  |\n")
-	require.Contains(t, got, "| c=64 | calls/s | **500k** | 50k | 10× |\n")
+	require.Contains(t, got, "| nodes=10 | time | **14 ns** | 57 ns | 4.1× |\n")
+	require.Contains(t, got, "| nodes=10 | max/mean | **1.05** | 1.26 | 1.2× |\n")
+	require.Contains(t, got, "### Calls\n\nThe callers wait.\n\n| | unit | parley | peer | lead |\n|---|---|---:|---:|---:|\n"+
+		"| c=64 | calls/s | **500k** | 50k | 10× |\n| c=64 | p99 | 14.1 ms | **900 µs** | 0.064× |\n\n",
+		"a case with a rate shows only the rate and the 99th percentile")
 	require.Contains(t, got, "| nodes=10 | moved/ideal | **1.1** | 0.1 |  |\n")
-	require.Contains(t, got, "| nodes=10 | ns/op | **20k** | 300k | 15× |\n")
-	require.Contains(t, got, "### Merge\n\n| | unit | parley | peer | lead |\n|---|---|---:|---:|---:|\n| nodes=10 | ns/op | **10** | 2000 |  |\n\n",
-		"no lead above 100, and no row if nothing allocates")
-	require.Less(t, strings.Index(got, "ns/op"), strings.Index(got, "max/mean"))
-	require.Less(t, strings.Index(got, "max/mean"), strings.Index(got, "allocs/op"))
+	require.Contains(t, got, "| nodes=10 | time | **20 µs** | 300 µs | 15× |\n")
+	require.Contains(t, got, "| nodes=10 | time | **10 ns** | 1.15 s |  |\n", "there is no lead above 100")
+	require.Contains(t, got, "| nodes=10 | loads/op | 2 | **0** |  |\n", "there is no lead of 0")
+	require.NotContains(t, got, "allocs/op")
+	require.NotContains(t, got, "BareDisk", "a table needs our column")
+}
+
+func TestRoundingNeverPrintsAnExponent(t *testing.T) {
+	require.Equal(t, "1 µs", duration(999.7))
+	require.Equal(t, "1000", number(999.7))
+	require.Equal(t, "1M", number(999_700))
 }
 
 func TestBenchmarkNamesAreChecked(t *testing.T) {

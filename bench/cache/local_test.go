@@ -1,4 +1,6 @@
-// Package cache_test compares package cache with groupcache and otter.
+// Package cache_test compares package cache with groupcache and otter. Keys have 8 bytes, and values
+// 1 KiB. All caches have room for the same number of entries, and a load costs nothing. The entries of
+// Parley and otter expire after an hour, and those of groupcache never.
 package cache_test
 
 import (
@@ -90,7 +92,7 @@ func BenchmarkLocalHit(b *testing.B) {
 	}
 }
 
-// The caches have room for 2,000 of 100,000 keys.
+// BenchmarkMisses times 200,000 reads from a new cache that has room for 2,000 of 100,000 keys.
 func BenchmarkMisses(b *testing.B) {
 	reads := uint64(200_000)
 	if testing.Short() {
@@ -131,6 +133,7 @@ func BenchmarkMisses(b *testing.B) {
 	}
 }
 
+// BenchmarkAbsentKey reads a key that does not exist 100 times. Only Parley remembers that it is absent.
 func BenchmarkAbsentKey(b *testing.B) {
 	for _, c := range localCaches {
 		b.Run("reads=100/impl="+c.name, func(b *testing.B) {

@@ -1,3 +1,9 @@
+// This section compares package gossip with hashicorp/memberlist. Both run unchanged, with their default
+// timers (for memberlist, those of a LAN), in the virtual time of transport/sim. So the figures compare
+// protocols and timers, not processor time, and do not depend on the machine. Each run has another seed.
+//
+// The seconds are those until every node lists the right members. A value of 120 means that the nodes
+// had not got there when the experiment ended.
 package main
 
 import (
@@ -92,7 +98,8 @@ func goroutinesIn(importPath string) (count int) {
 	return count
 }
 
-// BenchmarkLifeguard is a small version of the experiment that the command prints.
+// BenchmarkLifeguard is a small version of the experiment of the Lifeguard paper. It counts the reports
+// that a healthy node has failed. The column swim is memberlist without its Lifeguard extensions.
 func BenchmarkLifeguard(b *testing.B) {
 	compare(b, "", []int{8}, func(t *testing.T, seed uint64, size int, i impl) map[string]float64 {
 		settings := anomalies(size)

@@ -27,8 +27,7 @@ import (
 
 var sizes = []int{10, 1000}
 
-// parley returns a function that calls Pick and Done.
-func parley(b *testing.B, policy lb.Policy, n int) func() {
+func newBalancer(b *testing.B, policy lb.Policy, n int) *lb.Balancer {
 	backends := make([]lb.Backend, n)
 	for i := range backends {
 		backends[i] = lb.Backend{Name: fmt.Sprintf("10.0.%d.%d:80", i/256, i%256), Weight: 1 + i%5}
@@ -38,8 +37,29 @@ func parley(b *testing.B, policy lb.Policy, n int) func() {
 	}
 	balancer, err := lb.New(lb.Config{Policy: policy}, backends...)
 	require.NoError(b, err)
+	return balancer
+}
+
+// parley returns a function that calls Pick and Done.
+func parley(b *testing.B, policy lb.Policy, n int) func() {
+	balancer := newBalancer(b, policy, n)
 	return func() {
 		pick, _ := balancer.Pick(lb.Request{})
+		pick.Done(nil)
+	}
+}
+
+// parleyWithKeys is like parley, but gives each call the next of 1,024 keys.
+func parleyWithKeys(b *testing.B, policy lb.Policy, n int) func() {
+	balancer := newBalancer(b, policy, n)
+	var keys [1024]string
+	for i := range keys {
+		keys[i] = fmt.Sprint("user:", i)
+	}
+	calls := 0
+	return func() {
+		calls++
+		pick, _ := balancer.Pick(lb.Request{Key: keys[calls%len(keys)]})
 		pick.Done(nil)
 	}
 }
@@ -79,6 +99,8 @@ func run(b *testing.B, impls []impl) {
 	}
 }
 
+// BenchmarkRoundRobin compares different amounts of work: Parley also counts the calls in flight and
+// records each outcome, while the picker of gRPC only increments a counter.
 func BenchmarkRoundRobin(b *testing.B) {
 	run(b, []impl{
 		{"parley", func(b *testing.B, n int) func() { return parley(b, lb.RoundRobin{}, n) }},
@@ -110,11 +132,11 @@ func BenchmarkLatencyAware(b *testing.B) {
 	}, goZero()...))
 }
 
-// None of the other libraries has a hashing policy.
+// BenchmarkConsistentHash picks by one of 1,024 keys. It has no peer, and neither has Maglev.
 func BenchmarkConsistentHash(b *testing.B) {
-	run(b, []impl{{"parley", func(b *testing.B, n int) func() { return parley(b, lb.ConsistentHash{}, n) }}})
+	run(b, []impl{{"parley", func(b *testing.B, n int) func() { return parleyWithKeys(b, lb.ConsistentHash{}, n) }}})
 }
 
 func BenchmarkMaglev(b *testing.B) {
-	run(b, []impl{{"parley", func(b *testing.B, n int) func() { return parley(b, lb.Maglev{}, n) }}})
+	run(b, []impl{{"parley", func(b *testing.B, n int) func() { return parleyWithKeys(b, lb.Maglev{}, n) }}})
 }

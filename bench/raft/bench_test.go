@@ -5,7 +5,8 @@
 // channels, while ours exchange bytes through transport/mem. On disk, all of them wait
 // for fdatasync. All have the same timeouts: heartbeats every 50 ms (hashicorp cannot set
 // it, and uses 15 to 30), elections after 150 to 300 ms. Pre-vote and check-quorum are
-// on. The state machine computes a counter and a checksum.
+// on. The state machine computes a counter and a checksum. The column hashicorp-tuned has
+// batches of up to 1,024 entries and no telemetry.
 package raft_test
 
 import (
@@ -70,7 +71,8 @@ func (m *machine) apply(command []byte) uint64 {
 	return m.n.Add(1)
 }
 
-// BenchmarkPropose measures several numbers of callers, and sizes of commands.
+// BenchmarkPropose has callers on the leader, each of which waits for its command before it
+// proposes the next. The size is that of a command, in bytes.
 func BenchmarkPropose(b *testing.B) {
 	for _, store := range []string{"memory", "disk"} {
 		for _, size := range []int{16, 1 << 10} {

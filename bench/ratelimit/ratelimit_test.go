@@ -37,23 +37,6 @@ func compare(b *testing.B, impls map[string]func() bool) {
 	}
 }
 
-// BenchmarkClock measures a reading of the monotonic clock, which is part of every call.
-func BenchmarkClock(b *testing.B) {
-	began := time.Now()
-	b.Run("goroutines=1/impl=time.Since", func(b *testing.B) {
-		for b.Loop() {
-			_ = time.Since(began)
-		}
-	})
-	b.Run("goroutines=cpus/impl=time.Since", func(b *testing.B) {
-		b.RunParallel(func(pb *testing.PB) {
-			for pb.Next() {
-				_ = time.Since(began)
-			}
-		})
-	})
-}
-
 // BenchmarkAllowed measures calls below the limit.
 func BenchmarkAllowed(b *testing.B) {
 	compare(b, newLimiters(b, 1e9, 1e9, time.Second))
@@ -69,7 +52,7 @@ func BenchmarkDenied(b *testing.B) {
 	compare(b, impls)
 }
 
-// BenchmarkAccuracy counts how many events each limiter allows in three seconds, if goroutines ask
+// BenchmarkAccuracy counts how many events each limiter allows in one second, if goroutines ask
 // as fast as possible. %off is how far this is from limit * time, and %over is how far it is above.
 // A difference of less than one event does not count.
 //
@@ -77,7 +60,7 @@ func BenchmarkDenied(b *testing.B) {
 // catch up if the operating system interrupts the goroutines. go.uber.org/ratelimit and failsafe-go
 // have no burst: on a busy machine, such interruptions are a part of their error.
 func BenchmarkAccuracy(b *testing.B) {
-	duration := 3 * time.Second
+	duration := time.Second
 	if testing.Short() {
 		duration = 20 * time.Millisecond
 	}

@@ -138,7 +138,7 @@ func BenchmarkFailsTwice(b *testing.B) {
 	}
 }
 
-// BenchmarkBudget is BenchmarkSucceeds with a budget that all goroutines share.
+// BenchmarkBudget measures a call that succeeds at once, with a budget that all goroutines share.
 func BenchmarkBudget(b *testing.B) {
 	shared, err := retry.NewBudget(retry.BudgetConfig{})
 	if err != nil {

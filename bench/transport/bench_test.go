@@ -1,5 +1,8 @@
 // Package transport_test compares transport/tcp with other RPC libraries. The client
 // calls an echo service over loopback, in the same process. Every call has a deadline.
+//
+// Parley has its default settings, but only the table MutualTLS uses TLS. The case with 1,024 callers
+// and bodies of 64 KiB exceeds its default limits, so it runs with a MaxQueue of 128 MiB.
 package transport_test
 
 import (
@@ -45,6 +48,9 @@ func BenchmarkCall(b *testing.B) {
 	for _, size := range []int{16, 1 << 10, 64 << 10} {
 		for _, callers := range []int{1, 64, 1024} {
 			for _, i := range impls {
+				if i.name == "parley" && size*callers >= 64<<20 {
+					i.start = startParleyWithLongQueue
+				}
 				b.Run(fmt.Sprintf("size=%d/callers=%d/impl=%s", size, callers, i.name), func(b *testing.B) {
 					benchmarkCalls(b, i.start(b, false), size, callers)
 				})
@@ -136,7 +142,7 @@ func BenchmarkOneWay(b *testing.B) {
 			}
 			<-done
 			b.ReportMetric(float64(b.N)/time.Since(start).Seconds(), "messages/s")
-			b.ReportMetric(float64((cpuTime()-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-us/op")
+			b.ReportMetric(float64((cpuTime()-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-µs/op")
 		})
 	}
 }
@@ -178,7 +184,7 @@ func benchmarkCalls(b *testing.B, do call, size, callers int) {
 	group.Wait()
 	elapsed := time.Since(start)
 	b.StopTimer()
-	b.ReportMetric(float64((cpuTime()-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-us/op")
+	b.ReportMetric(float64((cpuTime()-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-µs/op")
 	b.ReportMetric(float64(b.N)/elapsed.Seconds(), "calls/s")
 	report(b, slices.Concat(samples...))
 }
@@ -204,8 +210,8 @@ func report(b *testing.B, samples []time.Duration) {
 	at := func(q float64) float64 {
 		return float64(samples[int(q*float64(len(samples)-1))].Nanoseconds()) / 1e3
 	}
-	b.ReportMetric(at(0.50), "p50-us")
-	b.ReportMetric(at(0.99), "p99-us")
+	b.ReportMetric(at(0.50), "p50-µs")
+	b.ReportMetric(at(0.99), "p99-µs")
 }
 
 // cpuTime returns the processor time of this process, which is that of client and server.

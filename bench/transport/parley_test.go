@@ -13,20 +13,29 @@ import (
 )
 
 func startParley(b testing.TB, secure bool) call {
-	client, _ := parleyPair(b, secure)
+	client, _ := parleyPair(b, secure, 0)
+	return callEcho(client)
+}
+
+func startParleyWithLongQueue(b testing.TB, secure bool) call {
+	client, _ := parleyPair(b, secure, 128<<20)
+	return callEcho(client)
+}
+
+func callEcho(client *tcp.Transport) call {
 	return func(ctx context.Context, body []byte) ([]byte, error) {
 		return client.Call(ctx, "server", "echo", body)
 	}
 }
 
 // parleyPair starts a server with an echo service and a client.
-func parleyPair(b testing.TB, secure bool) (client, server *tcp.Transport) {
+func parleyPair(b testing.TB, secure bool, maxQueue int) (client, server *tcp.Transport) {
 	address := ""
 	resolve := func(string) (string, error) { return address, nil }
 	authority, err := tcp.NewAuthority()
 	require.NoError(b, err)
 	listen := func(name string) *tcp.Transport {
-		config := tcp.Config{Plaintext: !secure, Resolve: resolve, MaxQueue: 128 << 20}
+		config := tcp.Config{Plaintext: !secure, Resolve: resolve, MaxQueue: maxQueue}
 		if secure {
 			credentials, err := authority.Issue(name)
 			require.NoError(b, err)
@@ -45,7 +54,7 @@ func parleyPair(b testing.TB, secure bool) (client, server *tcp.Transport) {
 }
 
 func oneWayParley(b testing.TB, receive func()) (send func(body []byte) error) {
-	client, server := parleyPair(b, false)
+	client, server := parleyPair(b, false, 0)
 	_, err := client.Call(context.Background(), "server", "echo", nil)
 	require.NoError(b, err)
 	server.Receive("messages", func(string, []byte) { receive() })

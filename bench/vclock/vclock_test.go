@@ -153,15 +153,6 @@ func (h *lockedHybrid) now() (int64, uint32) {
 	return h.time, h.logical
 }
 
-// Read the time of day, which is a part of every hybrid clock.
-func BenchmarkReading(b *testing.B) {
-	b.Run("callers=1/impl=time.Now", func(b *testing.B) {
-		for b.Loop() {
-			_ = time.Now().UnixMicro()
-		}
-	})
-}
-
 func BenchmarkHybridNow(b *testing.B) {
 	ours, locked := vclock.NewHybrid(vclock.HybridConfig{}), new(lockedHybrid)
 	for _, impl := range []struct {

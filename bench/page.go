@@ -1,0 +1,65 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+)
+
+const head = `# Benchmarks
+
+The lead says how many times better Parley is than the best other library in the same run. Below 1, the other one is better.
+
+`
+
+const introduction = `A program writes this page, and [performance](../docs/performance.md) explains it. To measure all sections again, or some of them:
+
+	go -C bench run . -o README.md
+	go -C bench run . -o README.md ring lb
+
+The program saves each section as soon as it is measured. The values are medians, and the best one of a row is **bold**. A lead above 100 is left out, because the libraries then do different work. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations, processor times and median latencies.
+
+Four comparisons have pages of their own: [pbft with CometBFT](pbft/README.md), [crdt/replicate with dskit](replicate/README.md), [gossip under faults](gossip/README.md), and the [hit rates of cache with a real TTL](cache/README.md).
+`
+
+const sectionHead = "## "
+
+// readSections returns the sections of the page in a file, which need not exist.
+func readSections(path string) (map[string]string, error) {
+	page, err := os.ReadFile(path)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	return splitSections(string(page)), nil
+}
+
+// splitSections returns the contents of a page's sections by their names.
+func splitSections(page string) map[string]string {
+	sections := map[string]string{}
+	parts := strings.Split("\n"+page, "\n"+sectionHead)
+	for _, part := range parts[1:] {
+		name, content, _ := strings.Cut(part, "\n")
+		sections[name] = strings.Trim(content, "\n") + "\n"
+	}
+	return sections
+}
+
+// writePage writes the sections below their headlines into a file, and the chart beside it.
+func writePage(path string, sections map[string]string) error {
+	var page strings.Builder
+	page.WriteString(head)
+	fmt.Fprintf(&page, "![The leads of the following table as bars](%s)\n\n%s\n", chartFile, headlineTable(sections))
+	page.WriteString(introduction)
+	for _, folder := range slices.Sorted(maps.Keys(sections)) {
+		page.WriteString("\n" + sectionHead + folder + "\n\n" + sections[folder])
+	}
+	if err := os.WriteFile(path, []byte(page.String()), 0o644); err != nil {
+		return err
+	}
+	return os.WriteFile(filepath.Join(filepath.Dir(path), chartFile), []byte(headlineChart(sections)), 0o644)
+}
