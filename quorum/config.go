@@ -79,7 +79,9 @@ type Config struct {
 	Background int
 	// RepairInterval is the longest pause between two comparisons of this node's keys
 	// with those of each peer: above 0, default [DefaultRepairInterval]. While the two
-	// are equal, a comparison is one small call and does not use the Storage.
+	// are equal, a comparison is one small call and does not use the Storage. While the
+	// node takes writes and notices no failure, it looks for the keys that differ only once
+	// in 30 intervals, because most of them are writes on their way.
 	RepairInterval time.Duration
 	// TombstoneLifetime is how long nodes remember a deleted key at least: above 0,
 	// default [DefaultTombstoneLifetime]. While any member is down, they remember it

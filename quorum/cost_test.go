@@ -1,6 +1,7 @@
 package quorum_test
 
 import (
+	"sync"
 	"testing"
 	"time"
 
@@ -131,5 +132,86 @@ func TestTheDigestOfALostRecordIsNotThatOfAnAbsentOne(t *testing.T) {
 				require.ErrorIs(t, err, quorum.ErrCorrupt)
 			}
 		}
+	})
+}
+
+// keepWriting writes through a for some time, one key after the other without a pause.
+func (c *world) keepWriting(d time.Duration) {
+	for i, began := 0, c.Elapsed(); c.Elapsed()-began < d; i++ {
+		c.put("a", key(i%10), "v")
+	}
+}
+
+// simulateBusy runs a test in which c gets all writes late, so that its sums always differ.
+func simulateBusy(t *testing.T, test func(t *testing.T, c *world)) {
+	simulate(t, quorum.Config{RepairInterval: 50 * time.Millisecond}, func(t *testing.T, c *world) {
+		c.faultsOf("c").writeDelay.Store(int64(10 * time.Millisecond))
+		test(t, c)
+	})
+}
+
+func TestRepairLeavesWritesOnTheirWayAlone(t *testing.T) {
+	simulateBusy(t, func(t *testing.T, c *world) {
+		c.keepWriting(100 * time.Millisecond)
+		before := c.nodes["c"].Stats().RepairRounds
+		c.keepWriting(time.Second)
+		require.Equal(t, before, c.nodes["c"].Stats().RepairRounds)
+		for _, p := range c.nodes["c"].Status().Peers {
+			require.True(t, p.Reachable && !p.Equal)
+		}
+		c.keepWriting(time.Second)
+		require.Equal(t, before+2, c.nodes["c"].Stats().RepairRounds, "one with each peer after 30 intervals")
+	})
+}
+
+func TestABusyNodeSoonCopiesWhatItHasMissed(t *testing.T) {
+	for name, fail := range map[string]func(c *world){
+		"disk": func(c *world) { c.failing.Store("c", "Put") },
+		"link": func(c *world) { c.Partition([]string{"a"}, []string{"c"}) },
+		"node": func(c *world) { c.stop("c", false) },
+	} {
+		simulateBusy(t, func(t *testing.T, c *world) {
+			fail(c)
+			c.put("a", "missed", "v")
+			c.wait(15 * time.Millisecond)
+			if name == "link" {
+				c.wait(3 * time.Second)
+			}
+			c.failing.Clear()
+			c.Heal()
+			if c.nodes["c"] == nil {
+				c.restart("c")
+			}
+			c.keepWriting(300 * time.Millisecond)
+			require.Equal(t, "v", c.stored("c", "missed"), name)
+		})
+	}
+}
+
+func TestRepairDoesNotWaitForWritesToEnd(t *testing.T) {
+	simulateBusy(t, func(t *testing.T, c *world) {
+		var writing sync.WaitGroup
+		defer writing.Wait()
+		writing.Go(func() { c.keepWriting(700 * time.Millisecond) })
+		time.Sleep(100 * time.Millisecond)
+		require.NoError(t, c.nodes["c"].Repair(c.within(500*time.Millisecond)))
+	})
+}
+
+func TestTheScrubberFindsDamageWithinADay(t *testing.T) {
+	sim.Run(t, sim.Config{Limit: 48 * time.Hour}, func(w *sim.World) {
+		c := newWorld(w, quorum.Config{RepairInterval: 20 * time.Minute, TombstoneLifetime: 1000 * time.Hour}, abc...)
+		c.join(abc...)
+		for i := range 300 {
+			c.put("a", key(i), "v")
+		}
+		c.wait(time.Second)
+		for i := range 300 {
+			c.damage(key(i), "c")
+		}
+		c.wait(12 * time.Hour)
+		require.InDelta(w.T(), 150, c.nodes["c"].Stats().Healed, 50)
+		c.wait(14 * time.Hour)
+		require.EqualValues(w.T(), 300, c.nodes["c"].Stats().Healed)
 	})
 }

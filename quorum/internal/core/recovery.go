@@ -100,6 +100,27 @@ func (e RepairFinished) apply(s *State, _ Env) error {
 	return nil
 }
 
+// MayDeferCopy reports whether the node may leave the differences from a peer to a later round. That
+// is the case if no recovery, change, mark or call of Repair waits for the round, and all members
+// answer, so that their writes reach this node.
+func (s *State) MayDeferCopy(name string) bool {
+	p := s.peer(name)
+	if p.Copied == nil || p.repairs != s.repairs || s.view.IsChanging() || s.LacksKeys() || s.marks.IsOutdated() {
+		return false
+	}
+	was, is := p.Copied, p.Report
+	isUnchanged := is.Greeting == was.Greeting && is.Marks == was.Marks && is.Expired == was.Expired && is.Downtime == was.Downtime
+	return isUnchanged && s.allPeers(func(p *Peer) bool { return p.Failures == 0 })
+}
+
+// CopyDeferred is the event that a round has found a difference, and has left it to a later round.
+type CopyDeferred struct{ Peer string }
+
+func (e CopyDeferred) apply(s *State, _ Env) error {
+	s.peer(e.Peer).Equal = false
+	return nil
+}
+
 // IsReady reports whether this node has recovered. A node that is not a member is ready when
 // it has reached a recovered member. A node that gets more keys stays ready while it copies
 // them.
