@@ -1,38 +1,46 @@
-// Package quorum compares examples/kv in its default mode with etcd: three server processes on
-// one machine that sync their writes, and clients that are spread over the servers. Keys have 21
-// bytes, and values 100 random letters. All reads are linearizable.
+// Package quorum compares examples/kv in its default mode with etcd. The column "parley" is kv with
+// its default settings: package quorum on Pebble, with three copies of each key. The column "etcd" is
+// etcd 3.7.4 with its default settings, so it never compacts its history. Three server processes and
+// the clients share one machine, and use no TLS. The servers sync their writes, and all reads are
+// linearizable. The clients are spread over the servers, and each sends one command at a time, for a
+// random key. The servers have all keys before a run. A key has 21 bytes, and a value 100 random letters.
 //
-// The column parley is kv with -engine pebble. With keys=0, the servers begin empty, and clients use
-// 10,000 keys. Otherwise they begin with that number of keys, and clients use all, in random order.
+// In Put and Get, a run lasts one second with one client, and two seconds with 64 clients. With a
+// million keys, the clients first read for four seconds to fill the caches, and a run with 64 clients
+// lasts 4 seconds in Get and 15 in Put. The runs of a row follow each other on the same servers, so
+// Pebble writes and merges tables during those of Put. The unit MiB/server is the highest resident
+// memory since the start, with mapped files.
 //
-// Filling the servers takes minutes. These variables of the environment change that:
+// Nodes measures the processor time of a put with 3 and with 6 servers, in runs of two seconds with
+// 10,000 keys and 64 clients. It gives the sum of all servers, and the mean of one server. All servers
+// share the processors of one machine, so the table does not show the rate of six machines.
 //
-//	BENCH_QUORUM_KEYS=0,10000000  the numbers of keys; default 0,1000000, and with -short 0
-//	BENCH_QUORUM_DIR=/some/dir    keeps the filled servers for later runs
+// Kill measures the longest time for which a client of a surviving server completes no command, in
+// the three seconds after one of three servers is killed. For etcd, that server is the leader. Each
+// survivor has one client, which writes and reads in turn. A client of etcd repeats a command after
+// 200 ms, because etcd would let it wait for the lost leader. The kernel closes the connections of a
+// killed process at once, so the table does not show the pause after a machine has lost its power.
+//
+// Start measures the time until all three servers take writes, when they start together and their
+// files are in the page cache.
+//
+// These variables of the environment change what is measured:
+//
+//	BENCH_QUORUM_KEYS=10000000  sets the numbers of keys, by default 10000,1000000
+//	BENCH_QUORUM_DIR=/some/dir  keeps the filled servers for later runs
+//	BENCH_QUORUM_ALL=1          adds kv with -engine bolt, and the tables Memory, Scan and ReplaceDisk
 package quorum
 
 import (
-	"cmp"
 	"encoding/base64"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
-	"os"
-	"path/filepath"
-	"strconv"
-	"strings"
 	"testing"
 	"time"
 
-	"github.com/gomodule/redigo/redis"
-	"github.com/stretchr/testify/require"
-
 	"github.com/parley-go/parley/bench/kv/servers"
 )
-
-const minKeys = 10_000
-
-func TestMain(m *testing.M) { servers.Main(m) }
 
 // key and value are the same in testdata/fill.
 func key(i int) string { return fmt.Sprintf("user:%016d", i) }
@@ -49,10 +57,14 @@ func BenchmarkPut(b *testing.B) {
 	forEachCluster(b, func(c *cluster) {
 		for _, clients := range []int{1, 64} {
 			b.Run(fmt.Sprintf("keys=%d/clients=%d/impl=%s", c.keys, clients, c.impl), func(b *testing.B) {
-				running := c.running()
+				running := c.withFullCaches()
 				before := running.WrittenBytes(b)
-				running.Run(b, clients, func(conn servers.Connection, _ int) error { return conn.Put(c.randomKey(), value()) })
-				b.ReportMetric((running.WrittenBytes(b)-before)/float64(b.N), "disk-bytes/op/server")
+				result := running.Run(b, clients, c.runTime(clients, 15*time.Second), c.put)
+				result.Report(b)
+				b.ReportMetric((running.WrittenBytes(b)-before)/float64(result.Commands()), "disk-bytes/op/server")
+				if clients > 1 && c.isLarge() {
+					b.ReportMetric(running.PeakBytes(b)/(1<<20), "MiB/server")
+				}
 			})
 		}
 	})
@@ -62,109 +74,62 @@ func BenchmarkGet(b *testing.B) {
 	forEachCluster(b, func(c *cluster) {
 		for _, clients := range []int{1, 64} {
 			b.Run(fmt.Sprintf("keys=%d/clients=%d/impl=%s", c.keys, clients, c.impl), func(b *testing.B) {
-				c.running().Run(b, clients, func(conn servers.Connection, _ int) error { return conn.Get(c.randomKey()) })
+				c.withFullCaches().Run(b, clients, c.runTime(clients, 4*time.Second), c.get).Report(b)
 			})
 		}
 	})
 }
 
-// BenchmarkStart measures the time until all three servers take writes, when they start together
-// and their files are in the page cache. It measures their memory after random reads and writes.
-func BenchmarkStart(b *testing.B) {
-	forEachCluster(b, func(c *cluster) {
-		if c.keys == 0 {
-			return
-		}
-		b.Run(fmt.Sprintf("keys=%d/impl=%s", c.keys, c.impl), func(b *testing.B) {
+// runTime returns how long a run of Put or Get lasts. long is for many keys and many clients.
+func (c *cluster) runTime(clients int, long time.Duration) time.Duration {
+	switch {
+	case clients == 1:
+		return time.Second
+	case c.isLarge():
+		return long
+	}
+	return 2 * time.Second
+}
+
+func BenchmarkNodes(b *testing.B) {
+	for _, size := range []int{3, 6} {
+		for _, impl := range []string{parley, etcd} {
+			c := &cluster{b: b, impl: impl, keys: fewKeys, size: size}
+			b.Run(fmt.Sprintf("nodes=%d/impl=%s", size, impl), func(b *testing.B) {
+				cpu := c.running().Run(b, 64, 2*time.Second, c.put).CPUMicroseconds()
+				servers.OmitClientFigures(b)
+				b.ReportMetric(cpu, "server-cpu-µs/op")
+				b.ReportMetric(cpu/float64(size), "cpu-µs/op/server")
+			})
 			c.stop()
-			running := c.running()
-			sendAll(b, running, 2*minKeys, func(conn servers.Connection, n int) error {
-				if n%4 == 0 {
-					return conn.Put(c.randomKey(), value())
-				}
-				return conn.Get(c.randomKey())
-			})
-			servers.OmitClientFigures(b)
-			b.ReportMetric(c.startTime.Seconds(), "s")
-			b.ReportMetric(running.PeakBytes(b)/(1<<20), "MiB/server")
-		})
-	})
+		}
+	}
 }
 
-// BenchmarkScan lists keys from one client, a thousand with each command. kv also reads each of them.
-func BenchmarkScan(b *testing.B) {
-	forEachCluster(b, func(c *cluster) {
-		if c.keys == 0 || c.impl == "etcd" {
-			return
-		}
-		b.Run(fmt.Sprintf("keys=%d/impl=%s", c.keys, c.impl), func(b *testing.B) {
-			conn, cursor, listed := c.running().Connect(b, 0).(redis.Conn), "0", 0
+func BenchmarkKill(b *testing.B) {
+	for _, impl := range []string{parley, etcd} {
+		b.Run("nodes=3/impl="+impl, func(b *testing.B) {
+			var longest time.Duration
 			for b.Loop() {
-				reply, err := redis.Values(conn.Do("SCAN", cursor, "COUNT", 1000))
-				require.NoError(b, err)
-				var keys []string
-				_, err = redis.Scan(reply, &cursor, &keys)
-				require.NoError(b, err)
-				listed += len(keys)
+				c := &cluster{b: b, impl: impl, keys: 1000, size: 3}
+				longest = max(longest, c.pauseAfterKill())
+				c.stop()
 			}
 			servers.OmitClientFigures(b)
-			b.ReportMetric(float64(listed)/b.Elapsed().Seconds(), "keys/s")
+			b.ReportMetric(longest.Seconds()*1000, "longest-pause-ms")
 		})
-	})
+	}
 }
 
-// BenchmarkReplaceDisk measures how long a server with an empty folder takes to copy all keys.
-func BenchmarkReplaceDisk(b *testing.B) {
-	forEachCluster(b, func(c *cluster) {
-		if c.keys == 0 || c.impl == "etcd" {
-			return
-		}
-		b.Run(fmt.Sprintf("keys=%d/impl=%s", c.keys, c.impl), func(b *testing.B) {
+func BenchmarkStart(b *testing.B) {
+	forEachLargeCluster(b, func(b *testing.B, c *cluster) {
+		var total time.Duration
+		for b.Loop() {
+			c.stop()
 			c.running()
-			c.stop()
-			require.NoError(b, os.RemoveAll(filepath.Join(c.dir, "2")))
-			conn, began := c.running().Connect(b, 2).(redis.Conn), time.Now()
-			require.Eventually(b, func() bool {
-				info, err := redis.String(conn.Do("INFO", "cluster"))
-				return err == nil && strings.Contains(info, "state:ready")
-			}, time.Hour, 100*time.Millisecond)
-			servers.OmitClientFigures(b)
-			b.ReportMetric(time.Since(began).Seconds(), "s")
-		})
-	})
-}
-
-// A cluster starts when a benchmark needs it, so that -bench can leave it out.
-type cluster struct {
-	b         *testing.B
-	impl      string
-	keys      int
-	dir       string           // has the folders of the servers; set at the first start
-	servers   *servers.Cluster // nil unless it runs
-	startTime time.Duration
-}
-
-func forEachCluster(b *testing.B, run func(c *cluster)) {
-	sizes := "0,1000000"
-	if testing.Short() {
-		sizes = "0"
-	}
-	for size := range strings.SplitSeq(cmp.Or(os.Getenv("BENCH_QUORUM_KEYS"), sizes), ",") {
-		keys, err := strconv.Atoi(strings.TrimSpace(size))
-		require.NoError(b, err, "BENCH_QUORUM_KEYS")
-		for _, impl := range []string{"parley", "parley-bolt", "etcd"} {
-			c := &cluster{b: b, impl: impl, keys: keys}
-			run(c)
-			c.stop()
+			total += c.startTime
 		}
-	}
-}
-
-func (c *cluster) randomKey() string { return key(rand.IntN(max(c.keys, minKeys))) }
-
-func (c *cluster) stop() {
-	if c.servers != nil {
-		c.servers.Stop()
-		c.servers = nil
-	}
+		servers.OmitClientFigures(b)
+		b.ReportMetric(total.Seconds()/float64(b.N), "s")
+	})
 }

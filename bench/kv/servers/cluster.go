@@ -1,13 +1,12 @@
-// Package servers runs three processes of examples/kv or of etcd, and measures them.
+// Package servers runs processes of examples/kv or of etcd, and measures them.
 package servers
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,12 +16,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Count is the number of servers of a cluster.
-const Count = 3
-
 // A Connection sends the commands of one client, one after the other.
 type Connection interface {
 	Put(key, value string) error
+	// Get returns an error if the key does not exist.
 	Get(key string) error
 }
 
@@ -36,48 +33,8 @@ type Cluster struct {
 	Connect func(b *testing.B, server int) Connection
 }
 
-// Run lets the clients send commands, and reports the rate, the latency, and the
-// processor time that all servers together need for a command.
-func (c Cluster) Run(b *testing.B, clients int, command Command) {
-	connections := make([]Connection, clients)
-	for i := range connections {
-		connections[i] = c.Connect(b, i%Count)
-		require.NoError(b, connections[i].Put("key 0", "v")) // connects
-	}
-	latencies := make([][]time.Duration, clients)
-	done := make(chan error, clients)
-	var sent atomic.Int64
-	cpu := c.cpuTime(b)
-	b.ResetTimer()
-	for i, conn := range connections {
-		go func() {
-			for {
-				n := sent.Add(1)
-				if n > int64(b.N) {
-					done <- nil
-					return
-				}
-				began := time.Now()
-				if err := command(conn, int(n)); err != nil {
-					done <- err
-					return
-				}
-				latencies[i] = append(latencies[i], time.Since(began))
-			}
-		}()
-	}
-	for range clients {
-		require.NoError(b, <-done)
-	}
-	b.StopTimer()
-	cpu = c.cpuTime(b) - cpu
-	all := slices.Sorted(slices.Values(slices.Concat(latencies...)))
-	OmitClientFigures(b)
-	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "op/s")
-	b.ReportMetric(float64(all[len(all)/2].Microseconds()), "p50-µs")
-	b.ReportMetric(float64(all[len(all)*99/100].Microseconds()), "p99-µs")
-	b.ReportMetric(cpu*1e6/float64(b.N), "server-cpu-µs/op")
-}
+// Size returns the number of servers.
+func (c Cluster) Size() int { return len(c.processes) }
 
 // OmitClientFigures leaves out ns/op and allocs/op, which say little about the servers.
 func OmitClientFigures(b *testing.B) {
@@ -109,7 +66,7 @@ func (c Cluster) cpuTime(b *testing.B) float64 {
 func (c Cluster) WrittenBytes(b *testing.B) float64 {
 	return c.sum(b, func(p procfs.Proc) (float64, error) {
 		io, err := p.IO()
-		return float64(io.WriteBytes) / Count, err
+		return float64(io.WriteBytes) / float64(c.Size()), err
 	})
 }
 
@@ -117,7 +74,7 @@ func (c Cluster) WrittenBytes(b *testing.B) float64 {
 func (c Cluster) PeakBytes(b *testing.B) float64 {
 	return c.sum(b, func(p procfs.Proc) (float64, error) {
 		status, err := p.NewStatus()
-		return float64(status.VmHWM) / Count, err
+		return float64(status.VmHWM) / float64(c.Size()), err
 	})
 }
 
@@ -142,15 +99,23 @@ func start(b *testing.B, cmd *exec.Cmd) *exec.Cmd {
 
 // Stop kills the servers.
 func (c Cluster) Stop() {
-	for _, cmd := range c.processes {
-		_ = cmd.Process.Kill()
-		_ = cmd.Wait() // reports that the process was killed
+	for server := range c.processes {
+		c.Kill(server)
 	}
 }
 
+// Kill kills one server, unless it has ended.
+func (c Cluster) Kill(server int) {
+	_ = c.processes[server].Process.Kill()
+	_ = c.processes[server].Wait() // reports that the process was killed
+}
+
+// readyKey exists in every cluster that has started.
+const readyKey = "ready"
+
 // untilReady repeats a first command until the servers have elected a leader.
 func untilReady(b *testing.B, c Connection) Connection {
-	require.Eventually(b, func() bool { return c.Put("ready", "yes") == nil }, time.Minute, 5*time.Millisecond)
+	require.Eventually(b, func() bool { return c.Put(readyKey, "yes") == nil }, time.Minute, 5*time.Millisecond)
 	return c
 }
 
@@ -162,21 +127,39 @@ func (c redisConnection) Put(key, value string) error {
 }
 
 func (c redisConnection) Get(key string) error {
-	_, err := c.Do("GET", key)
+	_, err := redis.Bytes(c.Do("GET", key))
 	return err
 }
 
 // An EtcdConnection is a Connection to etcd.
-type EtcdConnection struct{ *clientv3.Client }
+type EtcdConnection struct {
+	*clientv3.Client
+	// Timeout limits each command, unless it is 0.
+	Timeout time.Duration
+}
 
 // Put writes a key.
 func (c EtcdConnection) Put(key, value string) error {
-	_, err := c.Client.Put(context.Background(), key, value)
+	ctx, cancel := c.commandContext()
+	defer cancel()
+	_, err := c.Client.Put(ctx, key, value)
 	return err
 }
 
 // Get reads a key.
 func (c EtcdConnection) Get(key string) error {
-	_, err := c.Client.Get(context.Background(), key)
+	ctx, cancel := c.commandContext()
+	defer cancel()
+	reply, err := c.Client.Get(ctx, key)
+	if err == nil && len(reply.Kvs) == 0 {
+		return fmt.Errorf("the key %q does not exist", key)
+	}
 	return err
+}
+
+func (c EtcdConnection) commandContext() (context.Context, context.CancelFunc) {
+	if c.Timeout == 0 {
+		return context.Background(), func() {}
+	}
+	return context.WithTimeout(context.Background(), c.Timeout)
 }

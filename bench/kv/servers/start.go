@@ -19,9 +19,15 @@ import (
 	"go.uber.org/zap"
 )
 
+// builtKV is the path of the program, once BuildKV has built it.
+var builtKV string
+
 // BuildKV builds examples/kv for a benchmark in a folder of bench, and returns its path. The
-// program is beside the test binary, so that go build links it once, and go test removes it.
+// program is beside the test binary, so that go test removes it.
 func BuildKV(b *testing.B) string {
+	if builtKV != "" {
+		return builtKV
+	}
 	test, err := os.Executable()
 	require.NoError(b, err)
 	program := test + "-kv"
@@ -29,32 +35,33 @@ func BuildKV(b *testing.B) string {
 	build.Dir = "../../examples"
 	out, err := build.CombinedOutput()
 	require.NoError(b, err, string(out))
+	builtKV = program
 	return program
 }
 
-// StartKV runs examples/kv with its data in the folders 0, 1 and 2 of dir. Like etcd by default,
-// the servers use no TLS.
-func StartKV(b *testing.B, program, dir string, flags ...string) Cluster {
-	addresses := freeAddresses(b, 2*Count)
+// StartKV runs count servers of examples/kv with their data in the folders 0, 1, ... of dir. Like
+// etcd by default, the servers use no TLS.
+func StartKV(b *testing.B, program, dir string, count int, flags ...string) Cluster {
+	addresses := freeAddresses(b, 2*count)
 	var peers []string
-	for i := range Count {
+	for i := range count {
 		peers = append(peers, fmt.Sprintf("%d=%s", i, addresses[i]))
 	}
 	c := Cluster{Connect: func(b *testing.B, server int) Connection {
-		conn, err := redis.Dial("tcp", addresses[Count+server])
+		conn, err := redis.Dial("tcp", addresses[count+server])
 		require.NoError(b, err)
 		b.Cleanup(func() { _ = conn.Close() })
 		return redisConnection{conn}
 	}}
-	for i := range Count {
+	for i := range count {
 		c.processes = append(c.processes, start(b, exec.Command(program, append([]string{
 			"serve", "-with-stdin", "-insecure",
-			"-name", fmt.Sprint(i), "-peers", strings.Join(peers, ","), "-listen", addresses[Count+i],
+			"-name", fmt.Sprint(i), "-peers", strings.Join(peers, ","), "-listen", addresses[count+i],
 			"-data", filepath.Join(dir, fmt.Sprint(i)),
 		}, flags...)...)))
 	}
-	for i := range Count {
-		untilListening(b, addresses[Count+i])
+	for i := range count {
+		untilListening(b, addresses[count+i])
 		untilReady(b, c.Connect(b, i))
 	}
 	return c
@@ -73,43 +80,43 @@ func Main(m *testing.M) {
 		}
 		return
 	}
-	os.Exit(m.Run())
+	m.Run()
 }
 
-// StartEtcd runs etcd with its data in the folders 0, 1 and 2 of dir.
-func StartEtcd(b *testing.B, dir string) Cluster {
-	addresses := savedAddresses(b, dir)
+// StartEtcd runs count servers of etcd with their data in the folders 0, 1, ... of dir.
+func StartEtcd(b *testing.B, dir string, count int) Cluster {
+	addresses := savedAddresses(b, dir, 2*count)
 	var peers []string
-	for i := range Count {
+	for i := range count {
 		peers = append(peers, fmt.Sprintf("%d=http://%s", i, addresses[i]))
 	}
 	c := Cluster{Connect: func(b *testing.B, server int) Connection {
-		client, err := clientv3.New(clientv3.Config{Endpoints: []string{addresses[Count+server]}, Logger: zap.NewNop()})
+		client, err := clientv3.New(clientv3.Config{Endpoints: []string{addresses[count+server]}, Logger: zap.NewNop()})
 		require.NoError(b, err)
 		b.Cleanup(func() { _ = client.Close() })
-		return EtcdConnection{client}
+		return EtcdConnection{Client: client}
 	}}
-	for i := range Count {
+	for i := range count {
 		cmd := exec.Command(os.Args[0])
 		cmd.Env = append(os.Environ(), etcdVariable+"="+strings.Join([]string{
-			fmt.Sprint(i), filepath.Join(dir, fmt.Sprint(i)), "http://" + addresses[Count+i], "http://" + addresses[i], strings.Join(peers, ","),
+			fmt.Sprint(i), filepath.Join(dir, fmt.Sprint(i)), "http://" + addresses[count+i], "http://" + addresses[i], strings.Join(peers, ","),
 		}, " "))
 		c.processes = append(c.processes, start(b, cmd))
 	}
-	for i := range Count {
-		untilListening(b, addresses[Count+i])
+	for i := range count {
+		untilListening(b, addresses[count+i])
 		untilReady(b, c.Connect(b, i))
 	}
 	return c
 }
 
 // savedAddresses returns the same addresses at every start, because etcd keeps those of its peers.
-func savedAddresses(b *testing.B, dir string) []string {
+func savedAddresses(b *testing.B, dir string, count int) []string {
 	path := filepath.Join(dir, "addresses")
 	if saved, err := os.ReadFile(path); err == nil {
 		return strings.Fields(string(saved))
 	}
-	addresses := freeAddresses(b, 2*Count)
+	addresses := freeAddresses(b, count)
 	require.NoError(b, os.MkdirAll(dir, 0o700))
 	require.NoError(b, os.WriteFile(path, []byte(strings.Join(addresses, " ")), 0o600))
 	return addresses

@@ -1,0 +1,108 @@
+package servers
+
+import (
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+)
+
+// A Result has the figures of a run.
+type Result struct {
+	latencies  []time.Duration // sorted
+	elapsed    time.Duration
+	cpuSeconds float64 // of all servers
+}
+
+// Commands returns the number of commands.
+func (r Result) Commands() int { return len(r.latencies) }
+
+// CPUMicroseconds returns the processor time that all servers together need for a command.
+func (r Result) CPUMicroseconds() float64 { return r.cpuSeconds * 1e6 / float64(r.Commands()) }
+
+// Report reports the rate, the latency and the processor time.
+func (r Result) Report(b *testing.B) {
+	n := r.Commands()
+	OmitClientFigures(b)
+	b.ReportMetric(float64(n)/r.elapsed.Seconds(), "op/s")
+	b.ReportMetric(float64(r.latencies[n/2].Microseconds()), "p50-µs")
+	b.ReportMetric(float64(r.latencies[n*99/100].Microseconds()), "p99-µs")
+	b.ReportMetric(r.CPUMicroseconds(), "server-cpu-µs/op")
+}
+
+// Run lets the clients send commands for a period, and repeats that until -benchtime has passed.
+// With -short, a period lasts a tenth of a second.
+func (c Cluster) Run(b *testing.B, clients int, period time.Duration, command Command) Result {
+	if testing.Short() {
+		period = 100 * time.Millisecond
+	}
+	connections := c.connectClients(b, clients)
+	var latencies []time.Duration
+	cpuBefore := c.cpuTime(b)
+	for b.Loop() {
+		latencies = append(latencies, send(b, connections, during(period), command)...)
+	}
+	cpu := c.cpuTime(b) - cpuBefore
+	slices.Sort(latencies)
+	return Result{latencies: latencies, elapsed: b.Elapsed(), cpuSeconds: cpu}
+}
+
+// manyClients is the number of clients that prepare the servers for a run.
+const manyClients = 64
+
+// Send sends the commands 0 to count-1 from many clients, and measures nothing.
+func (c Cluster) Send(b *testing.B, count int, command Command) {
+	send(b, c.connectClients(b, manyClients), func(n int) bool { return n < count }, command)
+}
+
+// SendFor is like Send, but ends after a period.
+func (c Cluster) SendFor(b *testing.B, period time.Duration, command Command) {
+	connections := c.connectClients(b, manyClients)
+	send(b, connections, during(period), command)
+}
+
+// during returns a condition for send that holds for a period from now, and for the first command.
+func during(period time.Duration) func(n int) bool {
+	end := time.Now().Add(period)
+	return func(n int) bool { return n == 0 || time.Now().Before(end) }
+}
+
+// connectClients spreads connections over the servers.
+func (c Cluster) connectClients(b *testing.B, clients int) []Connection {
+	connections := make([]Connection, clients)
+	var first errgroup.Group
+	for i := range connections {
+		connections[i] = c.Connect(b, i%c.Size())
+		first.Go(func() error { return connections[i].Get(readyKey) }) // a client of etcd connects only now
+	}
+	require.NoError(b, first.Wait())
+	return connections
+}
+
+// send numbers commands from 0, and sends them over all connections while more returns true. It
+// returns their latencies.
+func send(b *testing.B, connections []Connection, more func(n int) bool, command Command) []time.Duration {
+	latencies := make([][]time.Duration, len(connections))
+	var begun atomic.Int64
+	var clients errgroup.Group
+	for i, conn := range connections {
+		clients.Go(func() error {
+			for {
+				n := int(begun.Add(1) - 1)
+				if !more(n) {
+					return nil
+				}
+				began := time.Now()
+				if err := command(conn, n); err != nil {
+					return err
+				}
+				latencies[i] = append(latencies[i], time.Since(began))
+			}
+		})
+	}
+	require.NoError(b, clients.Wait())
+	return slices.Concat(latencies...)
+}

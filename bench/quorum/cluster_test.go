@@ -1,0 +1,139 @@
+package quorum
+
+import (
+	"cmp"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/bench/kv/servers"
+)
+
+// The columns of the tables.
+const (
+	parley     = "parley"
+	parleyBolt = "parley-bolt"
+	etcd       = "etcd"
+)
+
+// fewKeys is the size of the small case, which fits into every cache.
+const fewKeys = 10_000
+
+// A cluster starts when a benchmark needs it, so that -bench can leave it out.
+type cluster struct {
+	b    *testing.B
+	impl string
+	keys int
+	size int // the number of servers
+
+	dir        string           // has the folders of the servers; set at the first start
+	servers    *servers.Cluster // nil unless it runs
+	startTime  time.Duration
+	cachesFull bool
+}
+
+// forEachCluster calls run with three servers, for each number of keys and each column.
+func forEachCluster(b *testing.B, run func(c *cluster)) {
+	counts := "10000,1000000"
+	if testing.Short() {
+		counts = "10000"
+	}
+	impls := []string{parley, etcd}
+	if measuresAll() {
+		impls = []string{parley, parleyBolt, etcd}
+	}
+	for count := range strings.SplitSeq(cmp.Or(os.Getenv("BENCH_QUORUM_KEYS"), counts), ",") {
+		keys, err := strconv.Atoi(strings.TrimSpace(count))
+		require.NoError(b, err, "BENCH_QUORUM_KEYS")
+		require.Positive(b, keys, "BENCH_QUORUM_KEYS")
+		for _, impl := range impls {
+			c := &cluster{b: b, impl: impl, keys: keys, size: 3}
+			run(c)
+			c.stop()
+		}
+	}
+}
+
+// forEachLargeCluster runs a benchmark for each cluster with more than fewKeys.
+func forEachLargeCluster(b *testing.B, run func(b *testing.B, c *cluster)) {
+	found := false
+	forEachCluster(b, func(c *cluster) {
+		if c.isLarge() {
+			found = true
+			b.Run(fmt.Sprintf("keys=%d/impl=%s", c.keys, c.impl), func(b *testing.B) { run(b, c) })
+		}
+	})
+	if !found {
+		b.Skipf("needs more than %d keys", fewKeys)
+	}
+}
+
+func (c *cluster) isLarge() bool { return c.keys > fewKeys }
+
+// running starts the servers with their keys, unless they run.
+func (c *cluster) running() servers.Cluster {
+	switch {
+	case c.servers != nil:
+	case c.isLarge():
+		c.dir = filepath.Join(sharedDir(c.b), fmt.Sprint(c.impl, "-", c.keys))
+		c.fillOnce()
+		c.start()
+	default:
+		c.dir = c.b.TempDir()
+		c.start()
+		c.fillByClients()
+	}
+	return *c.servers
+}
+
+// withFullCaches is like running. After the start of a large cluster, it also reads random keys.
+func (c *cluster) withFullCaches() servers.Cluster {
+	running := c.running()
+	if c.isLarge() && !c.cachesFull {
+		running.SendFor(c.b, 4*time.Second, c.get)
+		c.cachesFull = true
+	}
+	return running
+}
+
+func (c *cluster) start() {
+	start := func() servers.Cluster { return servers.StartEtcd(c.b, c.dir, c.size) }
+	if c.impl != etcd {
+		program := servers.BuildKV(c.b)
+		var flags []string
+		if c.impl == parleyBolt {
+			flags = []string{"-engine", "bolt"}
+		}
+		start = func() servers.Cluster { return servers.StartKV(c.b, program, c.dir, c.size, flags...) }
+	}
+	began := time.Now()
+	running := start()
+	c.servers, c.startTime = &running, time.Since(began)
+}
+
+func (c *cluster) stop() {
+	if c.servers != nil {
+		c.servers.Stop()
+		c.servers, c.cachesFull = nil, false
+	}
+}
+
+func (c *cluster) put(conn servers.Connection, _ int) error { return conn.Put(c.randomKey(), value()) }
+
+func (c *cluster) get(conn servers.Connection, _ int) error { return conn.Get(c.randomKey()) }
+
+func (c *cluster) putOrGet(conn servers.Connection, n int) error {
+	if n%2 == 0 {
+		return c.put(conn, n)
+	}
+	return c.get(conn, n)
+}
+
+func (c *cluster) randomKey() string { return key(rand.IntN(c.keys)) }
