@@ -16,7 +16,7 @@ import (
 type clientConn struct {
 	conn     *connection
 	reading  context.Context // see server
-	timeout  time.Duration   // of a command
+	deadline commandDeadline
 	executed *atomic.Int64
 	pipeline pipeline
 	writer   replyWriter
@@ -26,6 +26,7 @@ type clientConn struct {
 // serve returns when the connection must be closed.
 func (c *clientConn) serve() {
 	c.replies = bufio.NewWriter(&c.writer)
+	defer c.deadline.stop()
 	defer c.linger()
 	commands := bufio.NewReaderSize(c, maxLine)
 	for {
@@ -90,9 +91,7 @@ func (c *clientConn) execute(args [][]byte, moreFollow bool) error {
 		p.waiting = append(p.waiting, shared)
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(p.client.ctx, c.timeout)
-	defer cancel()
-	_, err := c.replies.Write(p.commands.execute(ctx, p.client, args))
+	_, err := c.replies.Write(p.commands.execute(c.deadline.next(), p.client, args))
 	return err
 }
 
@@ -100,9 +99,7 @@ func (c *clientConn) executePipeline() error {
 	if len(c.pipeline.waiting) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(c.pipeline.client.ctx, c.timeout)
-	defer cancel()
-	return c.pipeline.execute(ctx, c.replies)
+	return c.pipeline.execute(c.deadline.next(), c.replies)
 }
 
 // flush replies to all commands that were read.

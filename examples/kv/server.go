@@ -120,7 +120,8 @@ func (s *server) serveClient(conn *connection, client *client) {
 	defer keepDeadline()
 
 	c := &clientConn{
-		conn: conn, reading: s.reading, timeout: s.config.commandTimeout, executed: &s.executed,
+		conn: conn, reading: s.reading, executed: &s.executed,
+		deadline: commandDeadline{parent: s.ctx, timeout: s.config.commandTimeout},
 		pipeline: pipeline{commands: s.commands, client: client},
 		writer:   replyWriter{conn: conn.Conn, timeout: s.config.writeTimeout, room: s.replyRoom},
 	}
