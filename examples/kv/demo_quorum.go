@@ -100,7 +100,11 @@ func (q *quorumDemo) addNode(ctx context.Context) error {
 	if err := q.d.start(); err != nil {
 		return err
 	}
-	return q.changeNodes(ctx, "ADD", q.d, q.a, q.b, q.c, q.d)
+	if err := q.changeNodes(ctx, "ADD", q.d, q.a, q.b, q.c, q.d); err != nil {
+		return err
+	}
+	q.print("These counts can include old copies of keys that have moved. The servers delete them later.")
+	return nil
 }
 
 func (q *quorumDemo) removeNode(ctx context.Context) error {
