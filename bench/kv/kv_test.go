@@ -1,6 +1,6 @@
 // Package kv compares examples/kv on Raft with etcd. The column "parley" is kv with -mode cp and
 // otherwise its default settings: packages raft and raft/wal, with all keys in memory. The column
-// "etcd" is etcd 3.7.4 with its default settings, which also keeps the history of each key in a
+// "etcd" is etcd 3.7 with its default settings, which also keeps the history of each key in a
 // database file. Three server processes and the clients share one machine, and use no TLS. The servers
 // sync their logs, and all reads are linearizable.
 //

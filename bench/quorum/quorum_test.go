@@ -1,28 +1,13 @@
 // Package quorum compares examples/kv in its default mode with etcd. The column "parley" is kv with
 // its default settings: package quorum on Pebble, with three copies of each key. The column "etcd" is
-// etcd 3.7.4 with its default settings, so it never compacts its history. Three server processes and
+// etcd 3.7 with its default settings, so it never compacts its history. Three server processes and
 // the clients share one machine, and use no TLS. The servers sync their writes, and all reads are
 // linearizable. The clients are spread over the servers, and each sends one command at a time, for a
 // random key. The servers have all keys before a run. A key has 21 bytes, and a value 100 random letters.
 //
 // In Put and Get, a run lasts one second with one client, and two seconds with 64 clients. With a
 // million keys, the clients first read for four seconds to fill the caches, and a run with 64 clients
-// lasts 4 seconds in Get and 15 in Put. The runs of a row follow each other on the same servers, so
-// Pebble writes and merges tables during those of Put. The unit MiB/server is the highest resident
-// memory since the start, with mapped files.
-//
-// Nodes measures the processor time of a put with 3 and with 6 servers, in runs of two seconds with
-// 10,000 keys and 64 clients. It gives the sum of all servers, and the mean of one server. All servers
-// share the processors of one machine, so the table does not show the rate of six machines.
-//
-// Kill measures the longest time for which a client of a surviving server completes no command, in
-// the three seconds after one of three servers is killed. For etcd, that server is the leader. Each
-// survivor has one client, which writes and reads in turn. A client of etcd repeats a command after
-// 200 ms, because etcd would let it wait for the lost leader. The kernel closes the connections of a
-// killed process at once, so the table does not show the pause after a machine has lost its power.
-//
-// Start measures the time until all three servers take writes, when they start together and their
-// files are in the page cache.
+// lasts 15 seconds in Put and 4 seconds in Get.
 //
 // These variables of the environment change what is measured:
 //
@@ -53,23 +38,30 @@ func value() string {
 	return base64.StdEncoding.EncodeToString(random[:75])
 }
 
+// BenchmarkPut overwrites keys. The runs of a row follow each other on the same servers, so with a
+// million keys Pebble writes and merges tables during them. The rows with runs=all give the costs of
+// these runs together, and then the highest resident memory of a server, with its mapped files.
 func BenchmarkPut(b *testing.B) {
 	forEachCluster(b, func(c *cluster) {
+		var results []servers.Result // with 64 clients
 		for _, clients := range []int{1, 64} {
+			results = nil
 			b.Run(fmt.Sprintf("keys=%d/clients=%d/impl=%s", c.keys, clients, c.impl), func(b *testing.B) {
-				running := c.withFullCaches()
-				before := running.WrittenBytes(b)
-				result := running.Run(b, clients, c.runTime(clients, 15*time.Second), c.put)
+				result := c.withFullCaches().Run(b, clients, c.runTime(clients, 15*time.Second), c.put)
 				result.Report(b)
-				b.ReportMetric((running.WrittenBytes(b)-before)/float64(result.Commands()), "disk-bytes/op/server")
-				if clients > 1 && c.isLarge() {
-					b.ReportMetric(running.PeakBytes(b)/(1<<20), "MiB/server")
-				}
+				results = append(results, result)
+			})
+		}
+		if c.isLarge() && results != nil {
+			b.Run(fmt.Sprintf("keys=%d/clients=64/runs=all/impl=%s", c.keys, c.impl), func(b *testing.B) {
+				servers.ReportCosts(b, results)
+				b.ReportMetric(c.running().PeakBytes(b)/(1<<20), "MiB/server")
 			})
 		}
 	})
 }
 
+// BenchmarkGet reads keys. With a million keys, the servers have the files that Put has left.
 func BenchmarkGet(b *testing.B) {
 	forEachCluster(b, func(c *cluster) {
 		for _, clients := range []int{1, 64} {
@@ -91,6 +83,9 @@ func (c *cluster) runTime(clients int, long time.Duration) time.Duration {
 	return 2 * time.Second
 }
 
+// BenchmarkNodes measures the processor time of a put with 3 and with 6 servers, in runs of two
+// seconds with 10,000 keys and 64 clients. It gives the sum of all servers, and the mean of one server.
+// All servers share the processors of one machine, so the table does not show the rate of six machines.
 func BenchmarkNodes(b *testing.B) {
 	for _, size := range []int{3, 6} {
 		for _, impl := range []string{parley, etcd} {
@@ -98,7 +93,7 @@ func BenchmarkNodes(b *testing.B) {
 			b.Run(fmt.Sprintf("nodes=%d/impl=%s", size, impl), func(b *testing.B) {
 				cpu := c.running().Run(b, 64, 2*time.Second, c.put).CPUMicroseconds()
 				servers.OmitClientFigures(b)
-				b.ReportMetric(cpu, "server-cpu-µs/op")
+				b.ReportMetric(cpu, "cpu-µs/op")
 				b.ReportMetric(cpu/float64(size), "cpu-µs/op/server")
 			})
 			c.stop()
@@ -106,6 +101,11 @@ func BenchmarkNodes(b *testing.B) {
 	}
 }
 
+// BenchmarkKill measures the longest time for which a client of a surviving server completes no
+// command, in the three seconds after one of three servers is killed. For etcd, that server is the
+// leader. Each survivor has one client, which writes and reads 1,000 keys. A client of etcd repeats a
+// command after 200 ms, because etcd would let it wait for the lost leader. The kernel closes the
+// connections of a killed process at once, so the table does not show the pause after a loss of power.
 func BenchmarkKill(b *testing.B) {
 	for _, impl := range []string{parley, etcd} {
 		b.Run("nodes=3/impl="+impl, func(b *testing.B) {
@@ -121,6 +121,8 @@ func BenchmarkKill(b *testing.B) {
 	}
 }
 
+// BenchmarkStart measures the time until all three servers take writes, when they were killed, start
+// together, and have their files in the page cache.
 func BenchmarkStart(b *testing.B) {
 	forEachLargeCluster(b, func(b *testing.B, c *cluster) {
 		var total time.Duration

@@ -62,8 +62,8 @@ func (c Cluster) cpuTime(b *testing.B) float64 {
 	})
 }
 
-// WrittenBytes returns how much a server has written to the disk, on average.
-func (c Cluster) WrittenBytes(b *testing.B) float64 {
+// writtenBytes returns how much a server has written to the disk, on average.
+func (c Cluster) writtenBytes(b *testing.B) float64 {
 	return c.sum(b, func(p procfs.Proc) (float64, error) {
 		io, err := p.IO()
 		return float64(io.WriteBytes) / float64(c.Size()), err

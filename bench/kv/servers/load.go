@@ -15,22 +15,33 @@ type Result struct {
 	latencies  []time.Duration // sorted
 	elapsed    time.Duration
 	cpuSeconds float64 // of all servers
+	diskBytes  float64 // that a server has written, on average
 }
 
-// Commands returns the number of commands.
-func (r Result) Commands() int { return len(r.latencies) }
-
 // CPUMicroseconds returns the processor time that all servers together need for a command.
-func (r Result) CPUMicroseconds() float64 { return r.cpuSeconds * 1e6 / float64(r.Commands()) }
+func (r Result) CPUMicroseconds() float64 { return r.cpuSeconds * 1e6 / float64(len(r.latencies)) }
 
 // Report reports the rate, the latency and the processor time.
 func (r Result) Report(b *testing.B) {
-	n := r.Commands()
+	n := len(r.latencies)
 	OmitClientFigures(b)
 	b.ReportMetric(float64(n)/r.elapsed.Seconds(), "op/s")
 	b.ReportMetric(float64(r.latencies[n/2].Microseconds()), "p50-µs")
 	b.ReportMetric(float64(r.latencies[n*99/100].Microseconds()), "p99-µs")
-	b.ReportMetric(r.CPUMicroseconds(), "server-cpu-µs/op")
+	b.ReportMetric(r.CPUMicroseconds(), "cpu-µs/op")
+}
+
+// ReportCosts reports the processor time and the bytes on disk of a command, over several runs.
+func ReportCosts(b *testing.B, results []Result) {
+	var commands, cpuSeconds, diskBytes float64
+	for _, r := range results {
+		commands += float64(len(r.latencies))
+		cpuSeconds += r.cpuSeconds
+		diskBytes += r.diskBytes
+	}
+	OmitClientFigures(b)
+	b.ReportMetric(cpuSeconds*1e6/commands, "cpu-µs/op")
+	b.ReportMetric(diskBytes/commands, "disk-bytes/op/server")
 }
 
 // Run lets the clients send commands for a period, and repeats that until -benchtime has passed.
@@ -41,13 +52,13 @@ func (c Cluster) Run(b *testing.B, clients int, period time.Duration, command Co
 	}
 	connections := c.connectClients(b, clients)
 	var latencies []time.Duration
-	cpuBefore := c.cpuTime(b)
+	cpuBefore, diskBefore := c.cpuTime(b), c.writtenBytes(b)
 	for b.Loop() {
 		latencies = append(latencies, send(b, connections, during(period), command)...)
 	}
-	cpu := c.cpuTime(b) - cpuBefore
+	cpu, disk := c.cpuTime(b)-cpuBefore, c.writtenBytes(b)-diskBefore
 	slices.Sort(latencies)
-	return Result{latencies: latencies, elapsed: b.Elapsed(), cpuSeconds: cpu}
+	return Result{latencies: latencies, elapsed: b.Elapsed(), cpuSeconds: cpu, diskBytes: disk}
 }
 
 // manyClients is the number of clients that prepare the servers for a run.
