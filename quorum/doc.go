@@ -15,7 +15,9 @@
 //	err = store.Ready(ctx)
 //	version, err := store.Put(ctx, "user:42", value, quorum.Version{})
 //	result, err := store.Get(ctx, "user:42")
-//	value, found := result.Newest()
+//	if len(result.Siblings) > 0 { // empty if the key has no value
+//		fmt.Printf("%s\n", result.Siblings[0]) // the bytes; result.Newest returns them, too
+//	}
 //
 // [Store.PutUntil] writes a value that expires, [Store.List] lists keys by prefix, and
 // [Store.Export] and [Store.Import] move all values to another cluster.
@@ -54,9 +56,11 @@
 //   - When a cluster starts for the first time, all members have to start before
 //     the first read or write succeeds.
 //   - [Store.Reconfigure] adds and removes members while reads and writes go on.
-//   - Replicas compare their keys every second and copy what they have missed. For
+//   - Replicas compare their keys every second and copy what they have missed. Under
+//     writes, and without a sign of a failure, they copy only every 30 seconds. For
 //     this, a node keeps each of its keys in memory, with about 110 bytes more, unless its
 //     Storage is that of pebble.
+//   - A read checks only one copy for damage. A node reads all its records once a day.
 //   - A deleted key takes space for an hour, and for as long as any member is down.
 //     Remove members that are gone for good.
 //   - If W or more replicas of a key have lost their data, or a node has run with an old
@@ -67,5 +71,5 @@
 //
 // The algorithm is ABD (Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in
 // Message-Passing Systems", 1995) with several writers (Lynch and Shvartsman,
-// 1997).
+// 1997). docs/quorum-design.md gives the reasons for the design.
 package quorum

@@ -69,7 +69,7 @@ type Entry struct {
 // disk. Package [github.com/parley-go/parley/quorum/quorumtest] tests others.
 //
 // The methods are called concurrently, but two writes of one key never overlap. Nothing else
-// may change the records while the node runs.
+// may change the records while the node runs. The node reads all records once a day, to find damage.
 //
 // After a crash, a Storage must have every change for which Put, Delete or SaveState
 // had returned nil. If it cannot guarantee that, it must come back empty, without the

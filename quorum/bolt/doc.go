@@ -21,8 +21,8 @@
 //
 // # Damage
 //
-// Every record has a checksum, and so has the set of all records. The node fetches a damaged
-// record from the other owners. If Open finds a damaged page or key, it copies the readable
+// Every record has a checksum, and so has the set of all records. The node reads all records at its start
+// and once a day, and fetches damaged ones from the other owners. If Open finds a damaged page or key, it copies the readable
 // records to a new file, and the node fetches the rest. That needs space for the copy. The
 // old file stays as NAME.damaged-TIME until you delete it. If a call finds a damaged page later,
 // all calls fail with quorum.ErrCorrupt until the file is opened again.

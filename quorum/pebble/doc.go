@@ -10,8 +10,8 @@
 //
 // # Choosing between pebble and bolt
 //
-//   - With this package, the index of the keys is on disk, too. The memory of a node and the time
-//     of its start hardly depend on the number of keys. Writes are faster, and data is compressed.
+//   - With this package, the index of the keys is on disk, too. Config.CacheBytes limits the memory
+//     of a node, and its start reads no records. Writes are faster, and data is compressed.
 //   - Package bolt has one file and one dependency, reads faster, and repairs damaged pages itself.
 //     A node on bolt keeps all keys in memory, and reads all records when it starts.
 //
@@ -34,7 +34,7 @@
 //
 // # Damage
 //
-// Every block has a checksum, and the node slowly reads all records in the background. It fetches
+// Every block has a checksum, and the node reads all records once a day. It fetches
 // the records of a damaged block from the other owners. But the block stays, and keeps Pebble from
 // compacting its table. So Status.Err reports it until you replace the directory with an empty one.
 //
