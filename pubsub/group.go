@@ -54,7 +54,8 @@ type Group struct {
 	Start Position
 
 	// Concurrent is how many handlers this consumer runs at the same time, up to 10,000.
-	// The default is 1.
+	// The default is 1. Handlers that start together share one write of the broker, so more
+	// of them make a group faster even if each returns at once.
 	Concurrent int
 
 	// MaxDeliveries is how often a message is delivered before it becomes a dead letter.
@@ -73,6 +74,9 @@ type Group struct {
 	// before it gives the consumer's messages to others. Handlers may run longer, because
 	// Consume renews their leases. Choose several times the longest sync of the disk plus the
 	// time that a message needs on the network. From 100 ms to 1 h. The default is 10 s.
+	//
+	// On JetStream the default is 30 s, because no lease can be renewed while NATS elects a
+	// leader. The messages of a crashed consumer then wait that long.
 	Lease time.Duration
 
 	// MaxRun is how long a handler may run. Then its context ends, and its lease is no
@@ -165,7 +169,7 @@ type Status struct {
 	Dropped     int // messages that retention or damage has removed before they were settled, in total
 
 	Oldest     Offset    // the lowest unsettled offset, or 0 if all messages are settled
-	OldestTime time.Time // the Time of that message
+	OldestTime time.Time // the Time of that message, even if it is delayed
 
 	// The other fields explain why a group makes no progress.
 

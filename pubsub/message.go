@@ -46,9 +46,14 @@ type Header struct {
 // otherwise count as a repeat of any message with that id in its topic.
 func ID(id string) Header { return Header{reserved.ID, id} }
 
-// DeliverAt returns a header that keeps a message from groups until a time. Until then the
-// message delays no other, not even those of its key. Then it takes its place behind the messages
-// of its key that the group has reached. Read and Follow yield the message at once.
+// DeliverAt returns a header that keeps a message from groups until a time. Later messages pass it
+// meanwhile, also those of its key. When it is due, it takes its place behind the messages of its
+// key that the group has reached. A group that is behind, and reaches the message only when it is
+// due already, handles it in the order of appending. Read and Follow yield the message at once.
+//
+// A group looks past at most 2,000,000 delayed messages, which is 23 a second that wait for a day.
+// On JetStream, the size of the group's stream can lower that limit. At the limit all later
+// messages wait, also those without a delay, so give many delayed messages a topic of their own.
 //
 // Receivers see the time as the header "parley.deliver-at", in RFC 3339.
 func DeliverAt(t time.Time) Header {

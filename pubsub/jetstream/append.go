@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 	"sync/atomic"
 	"time"
@@ -102,7 +103,7 @@ func (b *Broker) forgetTopic(topic string) {
 
 // Append adds a message to a topic, and returns its offset when the servers have stored it.
 // The encoded message must be 4 KiB smaller than max_payload of the servers, and smaller than
-// MaxBytes of the topic.
+// MaxBytes of the topic. A [pubsub.DeliverAt] must be less than MaxAge of the topic away.
 func (b *Broker) Append(ctx context.Context, topic, key string, value []byte, headers ...pubsub.Header) (pubsub.Offset, error) {
 	offsets, err := b.AppendBatch(ctx, topic, []pubsub.Record{{Key: key, Value: value, Headers: headers}})
 	if err != nil {
@@ -160,6 +161,9 @@ func (t *appendTarget) appendRest(ctx context.Context, records []pubsub.Record, 
 }
 
 func (t *appendTarget) encode(r pubsub.Record) (*nats.Msg, error) {
+	if err := t.checkDelay(r.Headers); err != nil {
+		return nil, err
+	}
 	hash := xxhash.Sum64String(r.Key)
 	if r.Key == "" {
 		hash = t.broker.keylessAppends.Add(1)
@@ -183,6 +187,23 @@ func (t *appendTarget) encode(r pubsub.Record) (*nats.Msg, error) {
 		maps.DeleteFunc(m.Header, func(name string, _ []string) bool { return !header.IsReserved(name) })
 	}
 	return m, t.checkSize(m)
+}
+
+// checkDelay refuses a message that the server would delete before it is due.
+func (t *appendTarget) checkDelay(headers []pubsub.Header) error {
+	var due int64
+	for _, h := range headers {
+		if h.Name == reserved.DeliverAt {
+			due = reserved.Due(h.Value)
+		}
+	}
+	if due == 0 || t.config.MaxAge <= 0 {
+		return nil
+	}
+	if delay := time.Until(time.Unix(0, due)); delay >= t.config.MaxAge {
+		return fmt.Errorf("%w: DeliverAt in %v: MaxAge of topic %q is %v", pubsub.ErrInvalid, delay.Round(time.Millisecond), t.topic, t.config.MaxAge)
+	}
+	return nil
 }
 
 func (t *appendTarget) checkSize(m *nats.Msg) error {
@@ -213,27 +234,31 @@ func (t *appendTarget) nextRound(messages []*nats.Msg) []*nats.Msg {
 // publish sends messages at once, and adds their offsets up to the first failure.
 func (t *appendTarget) publish(ctx context.Context, messages []*nats.Msg, offsets []pubsub.Offset) ([]pubsub.Offset, error) {
 	b, previous := t.broker, t.offset.Load()
-	arrived, waitErr := b.inbox.roundTrip(ctx, b.config.Timeout, nil, messages...)
-	replies, unsent := make([]*nats.Msg, len(messages)), 0
-	for _, reply := range arrived {
-		if _, i := splitReplySubject(reply.Subject); i < len(replies) {
-			replies[i] = reply
+	replies, waitErr := b.inbox.requestAll(ctx, b.config.Timeout, messages)
+	acks, errs, unsent := make([]js.PubAck, len(messages)), make([]error, len(messages)), 0
+	for i, reply := range replies {
+		if reply == nil {
+			continue
 		}
+		acks[i], errs[i] = decodeAck(t.config.Name, messages[i], reply)
 		if hasNoResponders(reply) {
 			unsent++
 		}
 	}
+	storedIDs := t.readOriginalIDs(ctx, acks)
 	for i, m := range messages {
 		if replies[i] == nil {
-			return offsets, cmp.Or(waitErr, errNoReply)
+			return offsets, waitErr
 		}
 		if hasNoResponders(replies[i]) && unsent < len(messages)-i { // repeating would store later messages twice
 			return offsets, fmt.Errorf("%w: stream %s has changed its leader", ErrUnavailable, t.config.Name)
 		}
-		ack, err := decodeAck(t.config.Name, m, replies[i])
-		if ack.Duplicate || errors.Is(err, errConflict) {
+		ack, err := acks[i], errs[i]
+		switch id := storedIDs[ack.Sequence]; {
+		case ack.Duplicate && id != "" && id == m.Header.Get(js.MsgIDHeader):
+		case ack.Duplicate || errors.Is(err, errConflict):
 			ack.Sequence, err = t.findOriginal(ctx, m, ack)
-		} else if err == nil && ack.Sequence <= previous {
+		case err == nil && ack.Sequence <= previous:
 			b.forgetTopic(t.topic)
 		}
 		if err != nil {
@@ -243,6 +268,31 @@ func (t *appendTarget) publish(ctx context.Context, messages []*nats.Msg, offset
 		offsets = append(offsets, pubsub.Offset(ack.Sequence))
 	}
 	return offsets, nil
+}
+
+// readOriginalIDs returns the ids of the messages that the acknowledgements name as originals, by
+// sequence. It saves findOriginal a round trip for each, and leaves all doubtful cases to it.
+func (t *appendTarget) readOriginalIDs(ctx context.Context, acks []js.PubAck) map[uint64]string {
+	var sequences []uint64
+	for _, ack := range acks {
+		if ack.Duplicate && ack.Sequence != 0 {
+			sequences = append(sequences, ack.Sequence)
+		}
+	}
+	if len(sequences) < 2 {
+		return nil
+	}
+	ids := map[uint64]string{}
+	for chunk := range slices.Chunk(sequences, maxSingleGets) {
+		records := t.broker.getRecords(ctx, t.config.Name, chunk)
+		if len(records) == 0 { // the stream may be unavailable
+			break
+		}
+		for _, r := range records {
+			ids[r.sequence] = r.header.Get(js.MsgIDHeader)
+		}
+	}
+	return ids
 }
 
 // findOriginal returns the offset of the earlier message with the id of m. It checks that the

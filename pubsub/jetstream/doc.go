@@ -11,6 +11,8 @@
 // Groups work as in the Log: each key stays in order, and a slow or failing key delays no other.
 // One of the consuming processes owns the group and hands out its messages. If that process
 // fails, another takes over within about two seconds, and running handlers keep their leases.
+// All messages of a group pass through its owner. So more processes add handlers, but a group is
+// never faster than one process can read and forward its messages.
 //
 // # Settings of the servers
 //
@@ -31,15 +33,11 @@
 // # Differences from pubsub.Log
 //
 //   - Config.MaxBytes and MaxAge also delete unsettled messages. Status.Dropped counts them.
+//   - Append refuses a pubsub.DeliverAt that is MaxAge or more away.
+//   - The default of Group.Lease is 30 s, so that handlers outlast the election of a NATS leader.
 //   - A topic remembers a pubsub.ID for 2 min by default. See Config.DuplicateWindow.
 //   - Config.GroupMaxBytes limits the size of dead letters, not their number.
 //
-// # Upgrading
-//
-// A group of release 2 keeps its progress. Consume upgrades the group when its last consumer of
-// that release has stopped, which needs the permission "$JS.API.CONSUMER.>". Until then, the group
-// handles one message of each partition at a time, counts every delivery, and ignores
-// pubsub.DeliverAt. Afterwards release 2 cannot use the group. See Config.DisableGroupUpgrade.
-//
-// docs/queues.md has more on accounts, leaf nodes and plain NATS clients.
+// docs/jetstream.md has more on the speed of a group, accounts, leaf nodes and plain NATS clients.
+// docs/upgrading.md has the steps for groups of release 2.
 package jetstream

@@ -5,13 +5,17 @@ package jetstream
 // to it. So Redeliver and Discard change only the journal, and copies are deleted afterwards.
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"time"
+
+	"github.com/nats-io/nats.go"
 
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/pubsub/internal/group"
@@ -19,6 +23,9 @@ import (
 
 // maxStepTime is how long an owner works on one task before it renews leases again.
 const maxStepTime = 20 * time.Millisecond
+
+// maxLettersPerWrite keeps a write short also on a server that syncs each message.
+const maxLettersPerWrite = 32
 
 func letterMessage(d pubsub.DeadLetter, number uint64) group.Message {
 	return group.Message{Offset: uint64(d.Offset), Key: keyHash(d.Key), Time: d.Time.UnixNano(), Letter: number}
@@ -34,42 +41,93 @@ func (p *progress) storeLetters(ctx context.Context) (more bool, _ error) {
 		}
 		room = p.maxBytes/2 - int64(g.info.State.Bytes) + int64(p.journal.snapshotBytes+p.journal.bytes)
 	}
-	start := time.Now()
+	for start := time.Now(); len(exhausted) > 0; {
+		var batch []entry
+		var readErr error
+		batch, exhausted, readErr = p.readExhausted(ctx, exhausted, &room)
+		writeErr := p.writeLetters(ctx, batch)
+		if err := cmp.Or(writeErr, readErr); err != nil {
+			return false, err
+		}
+		if time.Since(start) > maxStepTime {
+			break
+		}
+	}
+	return len(exhausted) > 0, nil
+}
+
+// readExhausted reads the first exhausted messages as one batch of dead letters, and subtracts
+// their size from room. It returns the messages that it has read also with an error.
+func (p *progress) readExhausted(ctx context.Context, exhausted []group.Message, room *int64) (batch []entry, rest []group.Message, _ error) {
+	size := 0
 	for i, m := range exhausted {
-		if i > 0 && time.Since(start) > maxStepTime {
-			return true, nil
+		if i == maxLettersPerWrite || size >= batchBytes {
+			return batch, exhausted[i:], nil
+		}
+		if p.needsRead(m) {
+			p.preload(ctx, exhausted[i:])
 		}
 		e, ok, err := p.readOrDrop(ctx, m)
 		if err != nil {
-			return false, err
+			return batch, nil, err
 		} else if !ok {
 			continue
 		}
 		e.Delivery, e.Reason = m.Deliveries, m.Reason
-		if room -= int64(e.size()); room < 0 {
-			return false, fmt.Errorf("%w: dead letters may take half of the %d bytes of stream %s", pubsub.ErrFull, p.maxBytes, p.stream)
+		*room -= int64(e.size())
+		if *room < 0 {
+			return batch, nil, fmt.Errorf("%w: dead letters may take half of the %d bytes of stream %s", pubsub.ErrFull, p.maxBytes, p.stream)
 		}
-		number, err := p.writeLetter(ctx, &e)
-		if err != nil {
-			return false, err
-		}
-		p.state.AddLetter(m.Offset, number)
-		p.stored = append(p.stored, number)
+		batch = append(batch, e)
+		size += e.size()
 	}
-	return false, nil
+	return batch, nil, nil
 }
 
-func (p *progress) writeLetter(ctx context.Context, e *entry) (number uint64, _ error) {
-	for i, m := range splitFrames(p.subject("letter", rand.Text()[:16]), encodeStored(e.letterFields), p.broker.partSize()) {
-		sequence, err := p.broker.store(ctx, p.stream, m, p.broker.config.Timeout)
-		if err != nil {
-			return 0, err
+// writeLetters stores dead letters in one round trip. Each letter whose frames are all stored
+// counts, also if another fails. The messages of the other letters stay exhausted.
+func (p *progress) writeLetters(ctx context.Context, batch []entry) (failure error) {
+	if len(batch) == 0 {
+		return nil
+	}
+	var frames []*nats.Msg
+	starts := []int{0} // of each letter in frames, and then the end
+	for i := range batch {
+		frames = append(frames, splitFrames(p.subject("letter", rand.Text()[:16]), encodeStored(batch[i].letterFields), p.broker.partSize())...)
+		starts = append(starts, len(frames))
+	}
+	replies, waitErr := p.broker.inbox.requestAll(ctx, p.broker.config.Timeout, frames)
+	offsets := map[uint64]uint64{} // by the number of the letter
+	for i, e := range batch {
+		from, to := starts[i], starts[i+1]
+		if slices.Contains(replies[from:to], nil) {
+			failure = cmp.Or(failure, waitErr)
+			continue
 		}
-		if i == 0 {
-			number = sequence
+		number, refused, err := p.letterNumber(frames[from:to], replies[from:to])
+		if err == nil {
+			offsets[number] = uint64(e.Offset)
+		} else if failure == nil {
+			failure = p.broker.explainStoreFailure(ctx, p.stream, refused, err)
 		}
 	}
-	return number, nil
+	for _, number := range slices.Sorted(maps.Keys(offsets)) {
+		p.state.AddLetter(offsets[number], number)
+		p.stored = append(p.stored, number)
+	}
+	return failure
+}
+
+// letterNumber returns the number of a dead letter, or its first frame that the stream has refused.
+func (p *progress) letterNumber(frames, replies []*nats.Msg) (number uint64, refused *nats.Msg, _ error) {
+	for i, frame := range frames {
+		ack, err := decodeAck(p.stream, frame, replies[i])
+		if err != nil {
+			return 0, frame, err
+		}
+		number = cmp.Or(number, ack.Sequence)
+	}
+	return number, nil, nil
 }
 
 // readLetter returns ErrDeleted if an operator has deleted the copy.
@@ -106,7 +164,8 @@ func (p *progress) visitLetters(ctx context.Context, q *request, r *response) er
 	from, _ := slices.BinarySearch(all, q.from)
 	end, _ := slices.BinarySearch(all, max(q.end, q.from))
 	start, size, firstNeeded := time.Now(), 0, p.state.FirstNeededOffset()
-	for i, number := range slices.Clone(all[from:min(end, from+batchMessages+1)]) {
+	numbers := slices.Clone(all[from:min(end, from+batchMessages+1)])
+	for i, number := range numbers {
 		if i == batchMessages || size > batchBytes || i > 0 && time.Since(start) > 5*maxStepTime {
 			r.next = number
 			return nil
@@ -123,6 +182,9 @@ func (p *progress) visitLetters(ctx context.Context, q *request, r *response) er
 			return err
 		case q.op == opRedeliver:
 			m := letterMessage(e.DeadLetter, number)
+			if p.mustCompare(m.Offset, firstNeeded) && !p.messages.has(m.Offset) {
+				p.preloadOriginals(ctx, numbers[i:], firstNeeded)
+			}
 			if err := p.checkOffsetIsFree(ctx, m, firstNeeded); err != nil {
 				return err
 			}
@@ -134,6 +196,22 @@ func (p *progress) visitLetters(ctx context.Context, q *request, r *response) er
 	}
 	r.next = q.end
 	return nil
+}
+
+// preloadOriginals reads the messages of the topic that checkOffsetIsFree will compare with the
+// first dead letters, as far as those are in the cache.
+func (p *progress) preloadOriginals(ctx context.Context, numbers []uint64, firstNeeded uint64) {
+	var offsets []uint64
+	for _, number := range numbers[:min(len(numbers), maxSingleGets)] {
+		if !p.letters.has(number) {
+			break
+		}
+		e, err := p.readLetter(ctx, number)
+		if err == nil && p.mustCompare(uint64(e.Offset), firstNeeded) {
+			offsets = append(offsets, uint64(e.Offset))
+		}
+	}
+	p.messages.preload(ctx, offsets)
 }
 
 // A garbage lists the records that no later state of the group can need.

@@ -31,11 +31,19 @@ type member struct {
 	inbox      *inbox
 	lastLogger atomic.Pointer[slog.Logger] // of the latest consumer
 	users      int                         // guarded by Broker.mu
-	gone       atomic.Uint64               // the latest owner that has stopped
+
+	gone        atomic.Pointer[formerOwner] // the latest owner to replace; never nil
+	remoteOwner atomic.Uint64               // ownerID if the owner is another process, or else 0
 
 	electing chan struct{} // a lock for the fields below
 	ownerID  uint64        // 0 if unknown
 	local    *owner        // nil if the owner is another process
+}
+
+// A formerOwner has stopped, is silent or is slow.
+type formerOwner struct {
+	id     uint64
+	reason string
 }
 
 // join returns the member for a group. The caller must call leave.
@@ -49,6 +57,7 @@ func (g *storedGroup) join() *member {
 		// The owner need not be allowed to publish to the inboxes of other NATS users.
 		m = &member{storedGroup: g, process: process, inbox: b.newInbox(g.wakeSubject("reply", process)), electing: make(chan struct{}, 1)}
 		m.lastLogger.Store(slog.New(slog.DiscardHandler))
+		m.gone.Store(&formerOwner{})
 		b.members[g.id] = m
 	}
 	m.users++
@@ -106,8 +115,11 @@ func (m *member) callOnce(ctx context.Context, q *request) (r response, err erro
 			return m.readWithoutOwner(ctx, q)
 		}
 	}
-	if errors.Is(err, errNotOwner) || errors.Is(err, errOwnerSilent) {
-		m.gone.Store(id)
+	switch {
+	case errors.Is(err, errNotOwner):
+		m.gone.Store(&formerOwner{id, "the owner has stopped"})
+	case errors.Is(err, errOwnerSilent):
+		m.gone.Store(&formerOwner{id, "the owner does not answer"})
 	}
 	return r, err
 }
@@ -121,13 +133,14 @@ func (m *member) findOwner(ctx context.Context, takeOver bool) (uint64, *owner, 
 		return 0, nil, ctx.Err()
 	}
 	gone := m.gone.Load()
-	if m.ownerID != 0 && m.ownerID != gone {
+	if m.ownerID != 0 && m.ownerID != gone.id {
 		return m.ownerID, m.local, nil
 	}
 	if m.local != nil {
 		m.local.stop()
 	}
 	m.ownerID, m.local = 0, nil
+	m.remoteOwner.Store(0)
 	g, err := m.reload(ctx)
 	if err != nil {
 		return 0, nil, err
@@ -136,16 +149,21 @@ func (m *member) findOwner(ctx context.Context, takeOver bool) (uint64, *owner, 
 	switch {
 	case err != nil:
 		return 0, nil, err
-	case j.owner != 0 && j.owner != gone:
+	case j.owner != 0 && j.owner != gone.id:
 		m.ownerID = j.owner
+		m.remoteOwner.Store(j.owner)
 	case takeOver:
+		hadOwner := j.owner != 0
 		if m.local, err = startOwner(ctx, j, m.lastLogger.Load); errors.Is(err, errReplaced) {
-			m.gone.Store(0) // the writer of the new link runs, even if it is the same owner
+			m.gone.Store(&formerOwner{}) // the writer of the new link runs, even if it is the same owner
 			return 0, nil, errNotOwner
 		} else if err != nil {
 			return 0, nil, err
 		}
 		m.ownerID = m.local.id
+		if hadOwner {
+			m.lastLogger.Load().Warn("jetstream: this process takes over the group", "reason", gone.reason)
+		}
 	}
 	return m.ownerID, m.local, nil
 }

@@ -59,6 +59,9 @@ func (d *delivery) run(ctx context.Context) (idle time.Duration) {
 	if err != nil {
 		d.logFailure(fmt.Errorf("storing the result: %w", err))
 	}
+	if errors.Is(err, nats.ErrPermissionViolation) { // every later result would be lost too
+		d.fail(err)
+	}
 	return idle
 }
 

@@ -39,6 +39,24 @@ func (g *storedGroup) partitions() (all []partition) {
 	return append(all, partition{g.stream, prefix + redelivered, g.subject(redelivered, "*"), 1})
 }
 
+// openPartitions opens the consumers of one group of the Broker at a time. A connection keeps only
+// its latest notice of a missing permission, so concurrent callers would miss theirs.
+func (g *storedGroup) openPartitions(ctx context.Context, lease time.Duration) error {
+	b := g.broker
+	select {
+	case b.openingPartitions <- struct{}{}:
+		defer func() { <-b.openingPartitions }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	for _, p := range g.partitions() {
+		if err := b.openPartition(ctx, p, lease); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // openPartition creates the consumer, or extends its lease. It never shortens the lease,
 // because running calls of Consume rely on it.
 func (b *Broker) openPartition(ctx context.Context, p partition, lease time.Duration) error {

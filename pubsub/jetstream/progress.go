@@ -198,6 +198,22 @@ func keyHash(key string) uint64 {
 	return xxhash.Sum64String(key) | 1
 }
 
+// needsRead reports whether readMessage would have to ask the topic for a message.
+func (p *progress) needsRead(m group.Message) bool {
+	return m.Letter == 0 && p.topicErr == nil && !p.messages.has(m.Offset)
+}
+
+// preload reads the first of some messages of the window in one round trip.
+func (p *progress) preload(ctx context.Context, messages []group.Message) {
+	var offsets []uint64
+	for _, m := range messages[:min(len(messages), batchMessages)] {
+		if m.Letter == 0 {
+			offsets = append(offsets, m.Offset)
+		}
+	}
+	p.messages.preload(ctx, offsets)
+}
+
 // readMessage returns a copy of a message of the window.
 func (p *progress) readMessage(ctx context.Context, m group.Message) (e entry, err error) {
 	if m.Letter != 0 {

@@ -15,15 +15,14 @@ import (
 	js "github.com/nats-io/nats.go/jetstream"
 
 	"github.com/parley-go/parley/pubsub"
-	"github.com/parley-go/parley/pubsub/jetstream/internal/header"
 )
 
 const (
 	batchMessages = 512     // of one request of a reader
 	batchBytes    = 1 << 20 // the last message of a batch may exceed it
 
-	// maxSingleGets limits the requests that replace a batch on nats-server 2.10. Their replies
-	// must fit into the server's buffer for the connection.
+	// maxSingleGets limits the requests of one round trip for messages of unknown size. Their
+	// replies must fit into the server's buffer for the connection, which has 64 MiB by default.
 	maxSingleGets = 32
 
 	// batchHeader marks the messages of a batch.
@@ -39,22 +38,46 @@ type record struct {
 	data     []byte
 }
 
+// A getResponse is the reply to STREAM.MSG.GET.
+type getResponse struct {
+	Message struct {
+		Seq        uint64
+		Time       time.Time
+		Subject    string
+		Hdrs, Data []byte
+	}
+}
+
+func (r *getResponse) record() record {
+	m := r.Message
+	header, _ := nats.DecodeHeadersMsg(m.Hdrs) // like nats.go, deliver a message without its invalid headers
+	return record{m.Seq, m.Time, m.Subject, header, m.Data}
+}
+
 // getRecord asks the leader of a stream for one message.
 func (b *Broker) getRecord(ctx context.Context, stream string, request fields) (record, error) {
-	var response struct {
-		Message struct {
-			Seq        uint64
-			Time       time.Time
-			Subject    string
-			Hdrs, Data []byte
-		}
-	}
+	var response getResponse
 	if err := b.query(ctx, "STREAM.MSG.GET."+stream, request, &response); err != nil {
 		return record{}, err
 	}
-	m := response.Message
-	header, _ := nats.DecodeHeadersMsg(m.Hdrs) // like nats.go, deliver a message without its invalid headers
-	return record{m.Seq, m.Time, m.Subject, header, m.Data}, nil
+	return response.record(), nil
+}
+
+// getRecords asks the leader of a stream for up to maxSingleGets messages in one round trip. It
+// makes one attempt, so a missing record proves nothing.
+func (b *Broker) getRecords(ctx context.Context, stream string, sequences []uint64) (records []record) {
+	requests := make([]*nats.Msg, len(sequences))
+	for i, sequence := range sequences {
+		requests[i] = &nats.Msg{Subject: b.config.APIPrefix + ".STREAM.MSG.GET." + stream, Data: fmt.Appendf(nil, `{"seq":%d}`, sequence)}
+	}
+	replies, _ := b.inbox.requestAll(ctx, b.config.Timeout/16, requests)
+	for i, reply := range replies {
+		var response getResponse
+		if reply != nil && decodeReply(requests[i], reply, &response) == nil {
+			records = append(records, response.record())
+		}
+	}
+	return records
 }
 
 // A gapError says that the messages from sequence to before next are deleted.
@@ -125,6 +148,8 @@ func (s *streamReader) directRequest(format string, args ...any) *nats.Msg {
 	return &nats.Msg{Subject: s.broker.config.APIPrefix + ".DIRECT.GET." + s.name, Data: fmt.Appendf(nil, format, args...)}
 }
 
+// getDirect returns the records among the replies. Mirrors of the stream answer too, and may have
+// other messages under the same sequences, so it drops their replies.
 func (s *streamReader) getDirect(ctx context.Context, isLast func(*nats.Msg) bool, requests ...*nats.Msg) []record {
 	if !s.direct || len(requests) == 0 {
 		return nil
@@ -135,7 +160,7 @@ func (s *streamReader) getDirect(ctx context.Context, isLast func(*nats.Msg) boo
 	for _, m := range replies {
 		sequence, sequenceErr := strconv.ParseUint(serverHeader(m, js.SequenceHeader), 10, 64)
 		stored, timeErr := time.Parse(time.RFC3339Nano, serverHeader(m, js.TimeStampHeaer))
-		if sequenceErr == nil && timeErr == nil {
+		if sequenceErr == nil && timeErr == nil && serverHeader(m, js.StreamHeader) == s.name {
 			records = append(records, record{sequence, stored, serverHeader(m, js.SubjectHeader), m.Header, m.Data})
 		}
 	}
@@ -148,49 +173,4 @@ func serverHeader(m *nats.Msg, name string) string {
 		return values[len(values)-1]
 	}
 	return ""
-}
-
-// A recordCache reads ahead, and keeps the latest records in two generations.
-type recordCache struct {
-	streamReader
-	current, previous map[uint64]record
-	bytes             int // that were added to current
-	readAhead, hits   int // of the latest batch
-}
-
-const generationBytes = 8 << 20
-
-// get returns a record. The caller must not change it. end limits reading ahead.
-func (c *recordCache) get(ctx context.Context, sequence, end uint64) (record, error) {
-	r, ok := c.current[sequence]
-	if !ok {
-		r, ok = c.previous[sequence]
-	}
-	if ok {
-		c.hits++
-		return r, nil
-	}
-	// Batches grow while their records are used, and stay small for scattered retries.
-	c.readAhead, c.hits = min(4*(c.hits+1), batchMessages), 0
-	records, err := c.read(ctx, sequence, int(min(max(end, sequence+1)-sequence, uint64(c.readAhead))))
-	if err != nil {
-		return r, err
-	}
-	if c.current == nil || c.bytes > generationBytes {
-		c.evict()
-	}
-	for _, r := range records {
-		const overhead = 1 << 10 // mostly the map of headers
-		c.current[r.sequence] = r
-		c.bytes += overhead + len(r.data) + 2*len(r.header.Get(header.Name))
-	}
-	return records[0], nil
-}
-
-// evict drops the older generation.
-func (c *recordCache) evict() { c.current, c.previous, c.bytes = map[uint64]record{}, c.current, 0 }
-
-// has reports whether get needs no request.
-func (c *recordCache) has(sequence uint64) bool {
-	return c.current[sequence].sequence != 0 || c.previous[sequence].sequence != 0
 }

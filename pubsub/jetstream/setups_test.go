@@ -107,6 +107,28 @@ func TestMissingPermissionIsNamed(t *testing.T) {
 	}
 }
 
+// Only groups in the format of release 2 use JetStream consumers. The calls share one connection,
+// which keeps only its latest notice of a missing permission.
+func TestMissingPermissionForConsumersIsNamed(t *testing.T) {
+	t.Parallel()
+	for subject, calls := range map[string]int{"$JS.API.CONSUMER.INFO": 8, "$JS.API.CONSUMER.CREATE": 8, "$JS.API.CONSUMER.MSG.NEXT": 1, "$JS.ACK": 1} {
+		t.Run(subject, func(t *testing.T) {
+			s := startAccount(t, "jetstream: enabled", fmt.Sprintf(`publish: {deny: "%s.>"}`, subject))
+			broker, _ := connect(t, jetstream.Config{DisableGroupUpgrade: true, Partitions: 1, Timeout: time.Hour}, s)
+			appendMany(t, broker, 1, nil)
+			results := make(chan error, calls)
+			for i := range calls {
+				go func() { results <- broker.Consume(t.Context(), "orders", pubsub.Group{Name: fmt.Sprint(i)}, succeed) }()
+			}
+			for range calls {
+				err := receive(t, results)
+				require.ErrorIs(t, err, nats.ErrPermissionViolation)
+				require.ErrorContains(t, err, subject)
+			}
+		})
+	}
+}
+
 func TestMonitoringNeedsNoRightToWrite(t *testing.T) {
 	s := startAccount(t, "jetstream: enabled", `publish: ["$JS.API.STREAM.INFO.*", "$JS.API.STREAM.MSG.GET.*"], subscribe: "_INBOX.>"`)
 	admin, _ := connect(t, jetstream.Config{}, s, nats.UserInfo("admin", "p"))
@@ -178,6 +200,18 @@ func TestMessageAboveMaxBytesIsRejected(t *testing.T) {
 		require.ErrorIs(t, err, pubsub.ErrInvalid)
 		require.ErrorContains(t, err, "MaxBytes")
 	}
+}
+
+func TestDelayBeyondMaxAgeIsRejected(t *testing.T) {
+	broker, _ := setUp(t, jetstream.Config{MaxAge: time.Hour})
+	ctx := t.Context()
+	soon, late := pubsub.DeliverAt(time.Now().Add(50*time.Minute)), pubsub.DeliverAt(time.Now().Add(70*time.Minute))
+	for _, header := range []pubsub.Header{late, pubsub.DeliverAt(time.Now().AddDate(5000, 0, 0))} {
+		_, err := broker.AppendBatch(ctx, "orders", []pubsub.Record{{}, {Headers: []pubsub.Header{soon, header}}})
+		require.ErrorIs(t, err, pubsub.ErrInvalid)
+		require.ErrorContains(t, err, `MaxAge of topic "orders" is 1h`)
+	}
+	require.EqualValues(t, 1, must(broker.Append(ctx, "orders", "", nil, late, soon)), "the last header counts")
 }
 
 func TestFullTopicAcknowledgesNothing(t *testing.T) {

@@ -76,13 +76,19 @@ func (p *progress) waitsForOffset() bool {
 	return taken
 }
 
+// mustCompare reports whether the topic's message with the offset of a dead letter may be unsettled.
+func (p *progress) mustCompare(offset, firstNeeded uint64) bool {
+	_, inWindow := p.state.Find(offset)
+	return inWindow || firstNeeded <= offset && offset < p.state.Next()
+}
+
 // checkOffsetIsFree returns an error if another message with the offset of a dead letter may be
 // unsettled. The messages of the topic before firstNeeded are settled.
 func (p *progress) checkOffsetIsFree(ctx context.Context, letter group.Message, firstNeeded uint64) error {
-	other, inWindow := p.state.Find(letter.Offset)
-	if !inWindow && (letter.Offset < firstNeeded || letter.Offset >= p.state.Next()) {
+	if !p.mustCompare(letter.Offset, firstNeeded) {
 		return nil
 	}
+	other, _ := p.state.Find(letter.Offset)
 	if other.Time == 0 && p.topicErr == nil {
 		r, err := p.messages.get(ctx, letter.Offset, p.end)
 		if err != nil {

@@ -85,7 +85,8 @@ func TestOwnerChecksTheTopicWhenAnOffsetOfItsPredecessorIsAnnounced(t *testing.T
 	consume(t, broker, pubsub.Group{}, succeed)
 	waitForStatus(t, broker, func(s pubsub.Status) bool { return s.Consumers == 1 })
 	checks := must(operator.Conn().SubscribeSync("$JS.API.DIRECT.GET.parley=orders"))
-	require.NoError(t, operator.Conn().PublishMsg(&nats.Msg{Subject: "parley.wake.topic.orders.0", Header: nats.Header{js.SequenceHeader: {"1"}}}))
+	announcement := nats.Header{js.StreamHeader: {"parley=orders"}, js.SequenceHeader: {"1"}}
+	require.NoError(t, operator.Conn().PublishMsg(&nats.Msg{Subject: "parley.wake.topic.orders.0", Header: announcement}))
 	_, err := checks.NextMsg(timeout)
 	require.NoError(t, err)
 }
