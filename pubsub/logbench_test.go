@@ -3,6 +3,8 @@ package pubsub
 import (
 	"context"
 	"fmt"
+	"io/fs"
+	"path/filepath"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -67,4 +69,33 @@ func BenchmarkConsume(b *testing.B) {
 			require.ErrorIs(b, err, context.Canceled)
 		})
 	}
+}
+
+// BenchmarkSmallTopics reports the disk space of 100 topics, each with one message and one group.
+func BenchmarkSmallTopics(b *testing.B) {
+	var size int64
+	for b.Loop() {
+		dir := b.TempDir()
+		l, err := OpenLog(dir, LogConfig{})
+		require.NoError(b, err)
+		for i := range 100 {
+			_, err := l.Append(b.Context(), strconv.Itoa(i), "", []byte("x"))
+			require.NoError(b, err)
+			ctx, cancel := context.WithCancel(b.Context())
+			err = l.Consume(ctx, strconv.Itoa(i), Group{Name: "billing"}, func(context.Context, Message) error {
+				cancel()
+				return nil
+			})
+			require.ErrorIs(b, err, context.Canceled)
+		}
+		require.NoError(b, l.Close())
+		require.NoError(b, filepath.Walk(dir, func(_ string, info fs.FileInfo, err error) error {
+			if err == nil {
+				size += info.Size()
+			}
+			return err
+		}))
+	}
+	b.ReportMetric(float64(size)/float64(b.N)/1e6, "MB")
+	b.ReportMetric(0, "ns/op")
 }

@@ -22,16 +22,14 @@ type natsClient interface {
 }
 
 // runOnNATS gives each client a server with default settings, in the same process and over TCP.
-func runOnNATS(b *testing.B, f func(*testing.B, natsClient) (messages int)) {
+func runOnNATS(b *testing.B, backlog int, f func(*testing.B, natsClient) (messages int)) {
 	for _, impl := range []struct {
 		name string
 		open func(*testing.B) natsClient
 	}{{"parley", openAdapter}, {"nats.go", openPlainClient}} {
-		b.Run("impl="+impl.name, func(b *testing.B) {
-			messages := f(b, impl.open(b))
-			b.ReportMetric(float64(messages)/b.Elapsed().Seconds(), "messages/s")
-			b.ReportMetric(0, "ns/op")
-		})
+		client := impl.open(b)
+		fill(b, client, backlog, 64)
+		b.Run("impl="+impl.name, func(b *testing.B) { reportRate(b, f(b, client)) })
 	}
 }
 
@@ -39,11 +37,8 @@ func runOnNATS(b *testing.B, f func(*testing.B, natsClient) (messages int)) {
 // Only Parley stores keys and keeps their order. Both wait until the server confirms each result.
 func BenchmarkJetStream(b *testing.B) {
 	b.Run("op=append/callers=64", func(b *testing.B) {
-		runOnNATS(b, func(b *testing.B, client natsClient) int {
-			fill(b, client, 1, 1)
-			b.ResetTimer()
+		runOnNATS(b, 1, func(b *testing.B, client natsClient) int {
 			fill(b, client, b.N, 64)
-			b.StopTimer()
 			return b.N
 		})
 	})
@@ -52,7 +47,7 @@ func BenchmarkJetStream(b *testing.B) {
 		for i := range records {
 			records[i] = pubsub.Record{Key: "ada", Value: make([]byte, messageSize)}
 		}
-		runOnNATS(b, func(b *testing.B, client natsClient) int {
+		runOnNATS(b, 1, func(b *testing.B, client natsClient) int {
 			for b.Loop() {
 				check(b, client.appendInOrder(records))
 			}
@@ -64,11 +59,8 @@ func BenchmarkJetStream(b *testing.B) {
 		if testing.Short() {
 			messages = 100
 		}
-		runOnNATS(b, func(b *testing.B, client natsClient) int {
-			fill(b, client, messages, 64)
-			for b.Loop() {
-				check(b, client.consume("billing", messages, 64))
-			}
+		runOnNATS(b, messages, func(b *testing.B, client natsClient) int {
+			consumeRepeatedly(b, client, messages)
 			return b.N * messages
 		})
 	})
@@ -92,10 +84,10 @@ func (a adapter) appendInOrder(records []pubsub.Record) error {
 	return err
 }
 
-type plainClient struct{ jetStreamLog }
+type plainClient struct{ *jetStreamLog }
 
 func openPlainClient(b *testing.B) natsClient {
-	return plainClient{openJetStream(b, true, false).(jetStreamLog)}
+	return plainClient{openJetStream(b, true, false)}
 }
 
 func (c plainClient) appendInOrder(records []pubsub.Record) (err error) {
@@ -115,30 +107,31 @@ func (c plainClient) appendInOrder(records []pubsub.Record) (err error) {
 	return nil
 }
 
-// consume fetches ahead as nats.go does by default.
-func (c plainClient) consume(group string, count, concurrent int) error {
+// createGroup lets the client fetch ahead as it does by default.
+func (c plainClient) createGroup() (err error) {
+	c.consumer, err = c.CreateConsumer(context.Background(), topic, js.ConsumerConfig{Durable: group})
+	return err
+}
+
+func (c plainClient) consume(count int) error {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
-	consumer, err := c.CreateConsumer(ctx, topic, js.ConsumerConfig{Durable: group})
-	if err != nil {
-		return err
-	}
 	messages := make(chan js.Msg, count)
-	subscription, err := consumer.Consume(func(m js.Msg) { messages <- m })
+	subscription, err := c.consumer.Consume(func(m js.Msg) { messages <- m })
 	if err != nil {
 		return err
 	}
 	var taken atomic.Int64
-	var handlers sync.WaitGroup
-	errs := make([]error, concurrent)
+	var running sync.WaitGroup
+	errs := make([]error, handlers)
 	for i := range errs {
-		handlers.Go(func() {
+		running.Go(func() {
 			for errs[i] == nil && taken.Add(1) <= int64(count) {
 				errs[i] = (<-messages).DoubleAck(ctx)
 			}
 		})
 	}
-	handlers.Wait()
+	running.Wait()
 	subscription.Stop()
-	return errors.Join(append(errs, c.DeleteConsumer(ctx, topic, group))...)
+	return errors.Join(errs...)
 }

@@ -15,14 +15,18 @@ import (
 
 const (
 	topic       = "orders"
+	group       = "billing"
 	messageSize = 1 << 10
+	handlers    = 64 // of a group
 )
 
 // A durableLog is one topic on disk.
 type durableLog interface {
 	append(key string, value []byte) error // waits for the acknowledgement
 	replay(messages int) error
-	consume(group string, messages, concurrent int) error // returns when all are acknowledged
+	createGroup() error         // at the oldest message
+	consume(messages int) error // returns when the broker has confirmed the last result
+	deleteGroup() error
 }
 
 // All logs sync before they acknowledge a message, except for JetStream with its default.
@@ -43,16 +47,23 @@ func check(b *testing.B, err error) {
 	}
 }
 
-// runOnLogs reports the rate of f, which returns how many messages it has processed.
-func runOnLogs(b *testing.B, f func(*testing.B, durableLog) (messages int)) {
+// reportRate reports how many messages a benchmark has processed in each second.
+func reportRate(b *testing.B, messages int) {
+	b.ReportMetric(float64(messages)/b.Elapsed().Seconds(), "messages/s")
+	b.ReportMetric(0, "ns/op")
+}
+
+// runOnLogs reports the rate of f, which returns how many messages it has processed. Each log
+// begins with a backlog. It is filled once for all repetitions, because that can take seconds.
+func runOnLogs(b *testing.B, backlog int, f func(*testing.B, durableLog) (messages int)) {
 	for _, via := range []string{"memory", "TCP"} {
-		for _, impl := range durableLogs {
-			b.Run("via="+via+"/impl="+impl.name, func(b *testing.B) {
-				messages := f(b, impl.open(b, via == "TCP"))
-				b.ReportMetric(float64(messages)/b.Elapsed().Seconds(), "messages/s")
-				b.ReportMetric(0, "ns/op")
-			})
-		}
+		b.Run("via="+via, func(b *testing.B) {
+			for _, impl := range durableLogs {
+				log := impl.open(b, via == "TCP")
+				fill(b, log, backlog, 64)
+				b.Run("impl="+impl.name, func(b *testing.B) { reportRate(b, f(b, log)) })
+			}
+		})
 	}
 }
 
@@ -78,44 +89,63 @@ func fill(b *testing.B, log durableLog, messages, callers int) {
 func BenchmarkAppend(b *testing.B) {
 	for _, callers := range []int{1, 64} {
 		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {
-			runOnLogs(b, func(b *testing.B, log durableLog) int {
-				fill(b, log, 1, 1) // creates the files
-				b.ResetTimer()
+			runOnLogs(b, 1, func(b *testing.B, log durableLog) int {
 				fill(b, log, b.N, callers)
-				b.StopTimer()
 				return b.N
 			})
 		})
 	}
 }
 
-// runOnBacklog measures a function that reads a whole topic. The files are in the page cache.
-func runOnBacklog(b *testing.B, read func(log durableLog, messages int) error) {
+// runOnBacklog measures a function that reads a whole topic b.N times.
+func runOnBacklog(b *testing.B, read func(b *testing.B, log durableLog, messages int)) {
 	messages := 5000
 	if testing.Short() {
 		messages = 100
 	}
 	b.Run(fmt.Sprint("messages=", messages), func(b *testing.B) {
-		runOnLogs(b, func(b *testing.B, log durableLog) int {
-			fill(b, log, messages, 64)
-			for b.Loop() {
-				check(b, read(log, messages))
-			}
+		runOnLogs(b, messages, func(b *testing.B, log durableLog) int {
+			read(b, log, messages)
 			return b.N * messages
 		})
 	})
 }
 
-// BenchmarkReplay reads without a group.
-func BenchmarkReplay(b *testing.B) { runOnBacklog(b, durableLog.replay) }
-
-// BenchmarkConsume lets a new group handle all messages, with at most 64 unacknowledged. Parley
-// does more than JetStream: it keeps each key in order and waits until results are synced.
-func BenchmarkConsume(b *testing.B) {
-	runOnBacklog(b, func(log durableLog, messages int) error { return log.consume("billing", messages, 64) })
+// BenchmarkReplay reads a topic without a group. For JetStream, the time includes creating and
+// deleting the consumer that such a read needs.
+func BenchmarkReplay(b *testing.B) {
+	runOnBacklog(b, func(b *testing.B, log durableLog, messages int) {
+		for b.Loop() {
+			check(b, log.replay(messages))
+		}
+	})
 }
 
-type parleyLog struct{ pubsub.Broker }
+// BenchmarkConsume lets a group handle all messages, with at most 64 unacknowledged. Parley keeps
+// each key in order, and syncs each lease and each result. JetStream writes the state of its
+// consumer in the background, also with sync-always.
+func BenchmarkConsume(b *testing.B) { runOnBacklog(b, consumeRepeatedly) }
+
+// consumeRepeatedly consumes a topic b.N times, each time with a new group. It leaves creating and
+// deleting the group out of the time.
+func consumeRepeatedly(b *testing.B, log durableLog, messages int) {
+	for b.Loop() {
+		b.StopTimer()
+		check(b, log.createGroup())
+		b.StartTimer()
+		check(b, log.consume(messages))
+		b.StopTimer()
+		check(b, log.deleteGroup())
+		b.StartTimer()
+	}
+}
+
+type parleyLog struct{ broker }
+
+type broker interface {
+	pubsub.Broker
+	pubsub.Admin
+}
 
 func openParley(b *testing.B, overTCP bool) durableLog {
 	log, err := pubsub.OpenLog(b.TempDir(), pubsub.LogConfig{})
@@ -154,23 +184,30 @@ func (l parleyLog) replay(messages int) error {
 	return fmt.Errorf("%d messages are missing", messages)
 }
 
-func (l parleyLog) consume(group string, messages, concurrent int) error {
-	return l.consumeWith(group, messages, concurrent, func(pubsub.Message) {})
+// createGroup handles one message and moves back, because only Consume creates a group.
+func (l parleyLog) createGroup() error {
+	if err := l.consumeWith(1, 1); err != nil {
+		return err
+	}
+	return l.MoveGroup(context.Background(), topic, group, pubsub.Oldest)
 }
 
-func (l parleyLog) consumeWith(group string, messages, concurrent int, work func(pubsub.Message)) error {
+func (l parleyLog) consume(messages int) error { return l.consumeWith(messages, handlers) }
+
+func (l parleyLog) consumeWith(messages, concurrent int) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var count atomic.Int64
-	err := l.Consume(ctx, topic, pubsub.Group{Name: group, Concurrent: concurrent}, func(_ context.Context, m pubsub.Message) error {
-		work(m)
+	err := l.Consume(ctx, topic, pubsub.Group{Name: group, Concurrent: concurrent}, func(context.Context, pubsub.Message) error {
 		if count.Add(1) == int64(messages) {
 			cancel()
 		}
 		return nil
 	})
-	if !errors.Is(err, context.Canceled) {
-		return err
+	if errors.Is(err, context.Canceled) {
+		return nil
 	}
-	return l.DeleteGroup(context.Background(), topic, group)
+	return err
 }
+
+func (l parleyLog) deleteGroup() error { return l.DeleteGroup(context.Background(), topic, group) }

@@ -1,3 +1,17 @@
+// Package pubsub_test compares the Bus with channels, three libraries and NATS, the Log with NATS
+// JetStream, and package pubsub/jetstream with plain nats.go.
+//
+// Clients and servers run in one process and share its processors. With via=memory a client calls
+// the Log directly, or reaches NATS through a pipe. With via=TCP all callers share one connection
+// over loopback.
+//
+// Stored messages have 1 KiB and, for Parley, 1,000 keys. They are in files on the local disk, and
+// readers find them in the page cache. The Log syncs each message before it acknowledges it. So does
+// JetStream-sync-always. JetStream-sync-every-2min has the default of NATS, with which a power
+// failure can lose acknowledged messages.
+//
+// Handlers do nothing. The time of a group runs from the start of its consumer until the broker has
+// confirmed the last result. It leaves out creating and deleting the group.
 package pubsub_test
 
 import (
