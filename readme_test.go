@@ -82,10 +82,9 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 // A reader who begins today needs no history, so the manual keeps it on three pages.
 func TestDocumentsLeaveEarlierReleasesToThreePages(t *testing.T) {
 	allowed := []string{"CHANGELOG.md", "docs/formats.md", "docs/upgrading.md"}
-	notYetMoved := []string{"docs/queues.md", "docs/jetstream.md"}
 	earlierRelease := regexp.MustCompile(`(?i)\breleases? \d|\b(first|earlier|previous|old|both) releases?\b`)
 	for _, page := range pages(t) {
-		if slices.Contains(allowed, page) || slices.Contains(notYetMoved, page) {
+		if slices.Contains(allowed, page) {
 			continue
 		}
 		if words := earlierRelease.FindString(proseOf(t, page)); words != "" {
