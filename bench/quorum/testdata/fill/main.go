@@ -11,6 +11,7 @@ import (
 	"log"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strconv"
 	"time"
 
@@ -27,6 +28,7 @@ type storage interface {
 }
 
 func main() {
+	debug.SetGCPercent(800)
 	if err := fill(os.Args[1], os.Args[2], os.Args[3]); err != nil {
 		log.Fatal(err)
 	}
@@ -39,7 +41,7 @@ func fill(engine, dir, count string) error {
 	}
 	var s storage
 	if engine == "pebble" {
-		s, err = pebble.Open(filepath.Join(dir, "quorum.pebble"), pebble.Config{})
+		s, err = pebble.Open(filepath.Join(dir, "quorum.pebble"), pebble.Config{CacheBytes: 256 << 20})
 	} else {
 		s, err = bolt.Open(filepath.Join(dir, "quorum.db"), bolt.Config{})
 	}
