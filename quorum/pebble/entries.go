@@ -2,6 +2,7 @@ package pebble
 
 import (
 	"hash/maphash"
+	"math"
 	"math/bits"
 	"slices"
 	"sync"
@@ -21,11 +22,16 @@ import (
 type entryCache struct {
 	setSeed, tagSeed maphash.Seed
 	sets             []entrySet
-	loaded           atomic.Bool // every entry on the disk has been added
+	free             func() error // of sets; the cache must not be used afterwards
+	loaded           atomic.Bool  // every entry on the disk has been added
 }
 
-const slotsPerSet = 16
+const (
+	slotsPerSet = 16
+	setBytes    = int(unsafe.Sizeof(entrySet{}))
+)
 
+// An entrySet must have no pointers; see allocateSets.
 type entrySet struct {
 	mu      sync.Mutex
 	writes  uint32              // of all keys of this set
@@ -66,8 +72,8 @@ func (s entrySlot) entry(key string) hashtree.Entry {
 }
 
 func newEntryCache(bytes int64) *entryCache {
-	sets := make([]entrySet, max(bytes/int64(unsafe.Sizeof(entrySet{})), 1))
-	return &entryCache{setSeed: maphash.MakeSeed(), tagSeed: maphash.MakeSeed(), sets: sets}
+	sets, free := allocateSets(max(int(min(bytes, math.MaxInt))/setBytes, 1))
+	return &entryCache{setSeed: maphash.MakeSeed(), tagSeed: maphash.MakeSeed(), sets: sets, free: free}
 }
 
 func (c *entryCache) capacity() int { return len(c.sets) * slotsPerSet }

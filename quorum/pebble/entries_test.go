@@ -12,6 +12,7 @@ import (
 
 func TestTheDiskAnswersForKeysThatDoNotFitIntoTheCache(t *testing.T) {
 	s := openIn(t, vfs.NewMem())
+	require.NoError(t, s.entries.free())
 	s.entries = newEntryCache(0) // one set for all keys
 	s.startLoadingEntries()
 	for round := range 3 {

@@ -18,12 +18,8 @@ import (
 	"github.com/parley-go/parley/quorum"
 )
 
-// DefaultCacheBytes is the memory for recent writes and for blocks of tables, unless
-// Config.CacheBytes is set.
+// DefaultCacheBytes is the default of Config.CacheBytes.
 const DefaultCacheBytes = 96 << 20
-
-// defaultEntryBytes is the size of an entryCache for a million keys.
-const defaultEntryBytes = 40 << 20
 
 // memTableBytes is the size of the recent writes that Pebble sorts in memory, and so about the
 // size of the log that it reads after a crash. It counts two of them toward the cache.
@@ -40,10 +36,10 @@ var ErrLocked = errors.New("directory is in use")
 
 // Config configures a [Storage]. The zero value is a good default.
 type Config struct {
-	// CacheBytes is the memory for recent writes, for blocks of tables and for the versions of keys: at
-	// least 40 MiB. The default is [DefaultCacheBytes], and 40 MiB more for the versions of a million
-	// keys. A write needs no read from the disk if CacheBytes is 32 MiB plus 100 bytes for each key.
-	// Reads are slower if it has less than 7 bytes for each key.
+	// CacheBytes is the memory for recent writes, for the versions of keys and for blocks of tables: at
+	// least 40 MiB, default [DefaultCacheBytes]. A write seldom reads the disk if CacheBytes is 32 MiB
+	// plus 64 bytes for each key, so the default is enough for a million keys. With less than 10 bytes
+	// for each key, reads become slower, too.
 	CacheBytes int64
 	// Logger receives the errors of Pebble's background work, and its other messages at the level
 	// debug: default none.
@@ -52,11 +48,9 @@ type Config struct {
 
 // splitCache returns the bytes for the entryCache, and those for Pebble.
 func (c Config) splitCache() (entries, rest int64) {
-	if c.CacheBytes == 0 {
-		return defaultEntryBytes, DefaultCacheBytes
-	}
-	entries = (c.CacheBytes - 2*memTableBytes) / 5 * 2
-	return entries, c.CacheBytes - entries
+	total := cmp.Or(c.CacheBytes, DefaultCacheBytes)
+	entries = (total - 2*memTableBytes) / 5 * 3
+	return entries, total - entries
 }
 
 // Open opens a directory, and creates it if it does not exist. It reads no records, and fills its

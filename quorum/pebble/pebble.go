@@ -27,6 +27,7 @@ type Storage struct {
 	sums    sums
 	entries *entryCache
 	loading sync.WaitGroup // of entries
+	space   spaceChecker
 	commits commitQueue
 	count   commitCount // guarded by commits.running
 
@@ -160,9 +161,9 @@ func (s *Storage) checkSpace(r quorum.Record) error {
 		return err
 	}
 	if r.Deleted {
-		return checkFreeSpace(s.files, s.dir, minFreeForTombstones)
+		return s.space.check(s.files, s.dir, minFreeForTombstones)
 	}
-	return checkFreeSpace(s.files, s.dir, minFreeForValues)
+	return s.space.check(s.files, s.dir, minFreeForValues)
 }
 
 // Delete removes the record of key, if there is one.
@@ -266,7 +267,7 @@ func (s *Storage) Close() error {
 	if s.holdsLocks.Load() {
 		return withDirectory(s.dir, errors.New("the database has failed, and cannot be closed: restart the process"))
 	}
-	err := errors.Join(s.db.Close(), s.count.file.Close())
+	err := errors.Join(s.db.Close(), s.count.file.Close(), s.entries.free())
 	if s.lock != nil {
 		err = errors.Join(err, s.lock.Close())
 	}

@@ -3,8 +3,10 @@ package pebble
 import (
 	"errors"
 	"fmt"
+	"math"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -27,11 +29,47 @@ func (s *Storage) DiskSpace() (free, total uint64, err error) {
 
 // checkFreeSpace returns an error if the disk has fewer free bytes than needed.
 func checkFreeSpace(files vfs.FS, dir string, needed uint64) error {
+	return checkEnough(freeSpace(files, dir), needed)
+}
+
+// freeSpace returns the free bytes of the disk, or the highest number if the file system cannot tell.
+func freeSpace(files vfs.FS, dir string) uint64 {
 	usage, err := files.GetDiskUsage(dir)
-	if err != nil || usage.AvailBytes >= needed { // not all file systems can tell
+	if err != nil {
+		return math.MaxUint64
+	}
+	return usage.AvailBytes
+}
+
+func checkEnough(free, needed uint64) error {
+	if free >= needed {
 		return nil
 	}
-	return fmt.Errorf("the disk is full: it has %d MiB free, and needs %d: %w", usage.AvailBytes>>20, needed>>20, syscall.ENOSPC)
+	return fmt.Errorf("the disk is full: it has %d MiB free, and needs %d: %w", free>>20, needed>>20, syscall.ENOSPC)
+}
+
+// Writes cannot fill a disk with ampleSpace within ampleTime.
+const (
+	ampleSpace = 2 << 30
+	ampleTime  = 50 * time.Millisecond
+)
+
+// A spaceChecker saves the system call of most writes while the disk has ample space. It is safe for
+// concurrent use.
+type spaceChecker struct {
+	ampleAt atomic.Pointer[time.Time]
+}
+
+// check is like checkFreeSpace, for less than ampleSpace.
+func (c *spaceChecker) check(files vfs.FS, dir string, needed uint64) error {
+	if at := c.ampleAt.Load(); at != nil && time.Since(*at) < ampleTime {
+		return nil
+	}
+	now, free := time.Now(), freeSpace(files, dir)
+	if free >= ampleSpace {
+		c.ampleAt.Store(&now)
+	}
+	return checkEnough(free, needed)
 }
 
 // checkSpaceForOpen refuses a disk on which Pebble could not turn its logs into a table, because

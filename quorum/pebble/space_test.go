@@ -38,6 +38,19 @@ func TestTombstonesMayUseAPartOfTheReserve(t *testing.T) {
 	require.NoError(t, s.Delete("k"))
 }
 
+func TestWritesSoonNoticeThatALargeDiskHasFilledUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := reportingDisk{vfs.NewMem(), new(atomic.Uint64)}
+		var space spaceChecker
+		disk.free.Store(ampleSpace)
+		require.NoError(t, space.check(disk, "", minFreeForValues))
+		disk.free.Store(0)
+		require.NoError(t, space.check(disk, "", minFreeForValues), "without asking the disk")
+		time.Sleep(ampleTime)
+		require.ErrorIs(t, space.check(disk, "", minFreeForValues), syscall.ENOSPC)
+	})
+}
+
 func TestDiskSpaceLeavesOutTheReserve(t *testing.T) {
 	disk := reportingDisk{vfs.NewMem(), new(atomic.Uint64)}
 	disk.free.Store(1 << 30)

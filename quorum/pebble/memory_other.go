@@ -1,0 +1,8 @@
+//go:build !unix
+
+package pebble
+
+// allocateSets returns empty sets, and a function that frees them.
+func allocateSets(n int) (sets []entrySet, free func() error) {
+	return make([]entrySet, n), func() error { return nil }
+}

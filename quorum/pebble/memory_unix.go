@@ -1,0 +1,19 @@
+//go:build unix
+
+package pebble
+
+import (
+	"syscall"
+	"unsafe"
+)
+
+// allocateSets returns empty sets, and a function that frees them. They are outside the heap if
+// possible, because the garbage collector lets the heap grow to twice what it holds.
+func allocateSets(n int) (sets []entrySet, free func() error) {
+	memory, err := syscall.Mmap(-1, 0, n*setBytes, syscall.PROT_READ|syscall.PROT_WRITE, syscall.MAP_ANON|syscall.MAP_PRIVATE)
+	if err != nil {
+		return make([]entrySet, n), func() error { return nil }
+	}
+	sets = unsafe.Slice((*entrySet)(unsafe.Pointer(&memory[0])), n)
+	return sets, func() error { return syscall.Munmap(memory) }
+}
