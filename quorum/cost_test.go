@@ -93,7 +93,22 @@ func TestReadsFindTheNearestPeer(t *testing.T) {
 	})
 }
 
-// The node that reads and the peer that it prefers must not settle on a value that only the peer has.
+// A second call for the record would miss the timeout.
+func TestReadsOverASlowLinkAskForTheRecordAtOnce(t *testing.T) {
+	simulate(t, quorum.Config{Timeout: 100 * time.Millisecond, RepairInterval: time.Hour}, func(t *testing.T, c *world) {
+		c.failing.Store("a", "Put")
+		c.putKeys("b", "v")
+		c.wait(time.Second)
+		c.failing.Clear()
+		c.stop("c", false)
+		c.Link("a", "b").Set(sim.Faults{Delay: sim.Constant(70 * time.Millisecond)})
+		for range 5 {
+			c.get("a", "absent")
+		}
+		c.requireKeys("a", "v")
+	})
+}
+
 func TestAReadOfTwoOwnersThatDifferWritesBack(t *testing.T) {
 	for _, holder := range abc {
 		simulate(t, quorum.Config{RepairInterval: time.Hour}, func(t *testing.T, c *world) {

@@ -15,9 +15,8 @@ func (r *round) runHedged(ctx context.Context, goal goal) *QuorumError {
 	if chosen, best := r.chooseOwners(goal); chosen != 0 {
 		r.sendForDigests(chosen &^ best)
 		r.send(chosen)
-		reached := r.waitForChosen(ctx, goal, ranking.hedgeDelay())
-		ranking.noteDuration(time.Since(began))
-		if reached {
+		if r.waitForChosen(ctx, goal, ranking.hedgeDelay()) {
+			ranking.noteDuration(time.Since(began))
 			return nil
 		}
 	}
@@ -28,6 +27,7 @@ func (r *round) runHedged(ctx context.Context, goal goal) *QuorumError {
 	if err := r.runWith(ctx, goal, r.unasked()); err != nil {
 		return err
 	}
+	ranking.noteDuration(time.Since(began))
 	ranking.noteRace(r.tally)
 	return nil
 }

@@ -19,8 +19,8 @@ const (
 // moves to the end. Now and then a read asks all owners, so that the nearest ones move to the front
 // again. A ranking is safe for concurrent use.
 type ranking struct {
-	self    string
-	timeout time.Duration
+	self     string
+	maxDelay time.Duration // leaves a round time for a second call before its timeout
 
 	mu       sync.Mutex
 	lateAt   map[string]uint64 // by owner: the value of lates when it was last late; guarded by mu
@@ -45,12 +45,12 @@ func (k *ranking) choose(t *tally, goal goal) (chosen, best placement.OwnerSet) 
 	return 0, 0
 }
 
-// appendSorted appends the owners, the best first, unless a race is due. Among equals, this node is
-// first and the names after its own follow, so that the nodes prefer different peers.
+// appendSorted appends the owners, the best first, unless the round has to ask all. Among equals, this
+// node is first and the names after its own follow, so that the nodes prefer different peers.
 func (k *ranking) appendSorted(owners []int, g *placement.Group) []int {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if now := time.Now(); !now.Before(k.nextRace) {
+	if now := time.Now(); !now.Before(k.nextRace) || k.usual > k.maxDelay {
 		k.nextRace = now.Add(raceInterval)
 		return owners
 	}
@@ -66,7 +66,7 @@ func (k *ranking) appendSorted(owners []int, g *placement.Group) []int {
 func (k *ranking) hedgeDelay() time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return min(minHedgeDelay+3*k.usual, k.timeout/8)
+	return min(minHedgeDelay+3*k.usual, k.maxDelay)
 }
 
 // noteDuration is told how long the owners took to reach the goal of a round.
