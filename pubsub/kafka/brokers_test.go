@@ -1,0 +1,147 @@
+package kafka
+
+import (
+	"bufio"
+	"context"
+	"crypto/rand"
+	"errors"
+	"flag"
+	"io"
+	"os"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/retry"
+)
+
+var brokers = flag.String("brokers", "", "the `addresses` of a Kafka without TLS and SASL for TestBrokers, separated by commas; the default is kfake")
+
+// TestBrokers creates two topics and a group whose names begin with parley-test, and deletes them.
+func TestBrokers(t *testing.T) {
+	addresses := strings.Split(*brokers, ",")
+	if *brokers == "" {
+		fake := kfake.MustCluster()
+		t.Cleanup(fake.Close)
+		addresses = fake.ListenAddrs()
+	}
+	seeds := kgo.SeedBrokers(addresses...)
+	name := "parley-test-" + rand.Text()
+	topics := []string{name, DeadLetterTopic(name, name)}
+	admin := newClient(t, seeds)
+	create, remove := kmsg.NewPtrCreateTopicsRequest(), kmsg.NewPtrDeleteTopicsRequest()
+	for _, topic := range topics {
+		create.Topics = append(create.Topics, kmsg.CreateTopicsRequestTopic{Topic: topic, NumPartitions: 4, ReplicationFactor: -1})
+		remove.Topics = append(remove.Topics, kmsg.DeleteTopicsRequestTopic{Topic: &topic})
+	}
+	remove.TopicNames = topics
+	created, err := create.RequestWith(t.Context(), admin)
+	require.NoError(t, err)
+	defer func() {
+		_, groupErr := (&kmsg.DeleteGroupsRequest{Groups: []string{name}}).RequestWith(t.Context(), admin)
+		_, topicErr := remove.RequestWith(t.Context(), admin)
+		require.NoError(t, errors.Join(groupErr, topicErr))
+	}()
+	for _, topic := range created.Topics {
+		require.NoError(t, kerr.ErrorForCode(topic.ErrorCode))
+	}
+	checkRestart(t, name, seeds)
+}
+
+// The mock cluster of librdkafka is a second implementation of the protocol. It creates topics on demand.
+func TestMockClusterOfLibrdkafka(t *testing.T) {
+	if _, err := exec.LookPath("kcat"); err != nil {
+		require.NotEqual(t, "true", os.Getenv("CI"), "kcat is not installed")
+		t.Skip("kcat is not installed")
+	}
+	// kcat replaces the address with those of the mock, and runs until its input ends.
+	kcat := exec.Command("kcat", "-P", "-b", "127.0.0.1:1", "-t", "unused", "-X", "test.mock.num.brokers=3")
+	input, err := kcat.StdinPipe()
+	require.NoError(t, err)
+	defer input.Close()
+	output, err := kcat.StderrPipe()
+	require.NoError(t, err)
+	require.NoError(t, kcat.Start())
+	t.Cleanup(func() {
+		_ = kcat.Process.Kill()
+		_ = kcat.Wait()
+	})
+	addresses := mockAddresses(t, output)
+	checkRestart(t, "mock", kgo.SeedBrokers(addresses...), kgo.MaxVersions(kversion.V2_1_0()))
+}
+
+func mockAddresses(t *testing.T, output io.Reader) []string {
+	announcement := regexp.MustCompile(`replaced with (127\.0\.0\.1:\S+)`)
+	var said []string
+	for lines := bufio.NewScanner(output); lines.Scan(); {
+		if match := announcement.FindStringSubmatch(lines.Text()); match != nil {
+			return strings.Split(match[1], ",")
+		}
+		said = append(said, lines.Text())
+	}
+	t.Fatalf("kcat has started no mock cluster: %q", said)
+	return nil
+}
+
+// checkRestart lets one consumer postpone a key and give up on a record. The next consumer must
+// get exactly the postponed records. name is that of the topic and of the group.
+func checkRestart(t *testing.T, name string, opts ...kgo.Opt) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	client := newClient(t, append(slices.Clip(opts), kgo.DefaultProduceTopic(name), kgo.ConsumeTopics(DeadLetterTopic(name, name)))...)
+	require.NoError(t, client.ProduceSync(ctx, numbered(0, 300, 10)...).FirstErr())
+
+	const poison = 55
+	var postponed, others []int
+	for n := range 300 {
+		if n%10 == 3 {
+			postponed = append(postponed, n)
+		} else if n != poison {
+			others = append(others, n)
+		}
+	}
+	// consume returns the handled records when there are enough.
+	consume := func(enough int, handle pubsub.Handler) (handled []int) {
+		ctx, stop := context.WithCancel(ctx)
+		defer stop()
+		var mu sync.Mutex
+		group := pubsub.Group{Name: name, Concurrent: 4, Lease: 3 * time.Second, Grace: time.Second}
+		err := Consume(ctx, name, group, func(ctx context.Context, m pubsub.Message) error {
+			if err := handle(ctx, m); err != nil {
+				return err
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			handled = append(handled, numberOf(m))
+			if len(handled) == enough {
+				stop()
+			}
+			return nil
+		}, opts...)
+		require.ErrorIs(t, err, context.Canceled)
+		require.NotErrorIs(t, err, errNotCommitted)
+		return handled
+	}
+	require.ElementsMatch(t, others, consume(len(others), func(ctx context.Context, m pubsub.Message) error {
+		if numberOf(m) == poison {
+			return retry.Permanent(errors.New("poison"))
+		}
+		return postponing(func(n int) bool { return n%10 == 3 })(ctx, m)
+	}))
+	require.Equal(t, postponed, consume(len(postponed), succeed))
+	letters := client.PollFetches(ctx).Records()
+	require.Len(t, letters, 1)
+	require.Equal(t, "55", string(letters[0].Value))
+}

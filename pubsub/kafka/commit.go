@@ -1,0 +1,92 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/parley-go/parley/internal/wait"
+)
+
+// commitInterval is the time between commits for which nothing waits, and the pause after a failure.
+const commitInterval = 100 * time.Millisecond
+
+// commitLoop makes all commits of the member, one at a time.
+func (m *member) commitLoop(ctx context.Context) {
+	ticker := time.NewTicker(commitInterval)
+	defer ticker.Stop()
+	succeeded := time.Now()
+	for {
+		onlyUrgent := false
+		select {
+		case <-m.window.wakeCommitter:
+			onlyUrgent = true
+		case <-ticker.C:
+		case <-ctx.Done():
+			return
+		}
+		// The generation must not be newer than the checkpoints. Kafka then refuses a commit for a
+		// partition that has a new owner.
+		_, generation := m.client.GroupMetadata()
+		c := m.window.nextCommit(onlyUrgent)
+		if len(c.parts) == 0 {
+			if !onlyUrgent { // after a failure there are parts, unless the partitions have left
+				succeeded = c.sent
+				m.problems.set(commitProblem, nil)
+			}
+			continue
+		}
+		err := m.sendCommit(ctx, c, generation)
+		if err == nil {
+			succeeded = c.sent
+			m.problems.set(commitProblem, nil)
+			m.window.commitSucceeded(c)
+			ticker.Reset(commitInterval)
+			continue
+		}
+		m.window.commitFailed(c, errors.Is(err, kerr.UnknownMemberID))
+		isRebalance := errors.Is(err, kerr.RebalanceInProgress) || errors.Is(err, kerr.IllegalGeneration)
+		if ctx.Err() == nil && (!isRebalance || time.Since(succeeded) >= min(stuckAfter, m.confirmedFor())) {
+			m.report(commitProblem, fmt.Errorf("commits of group %s fail: %w", m.Name, err))
+		}
+		_ = wait.Sleep(ctx, commitInterval) // the next round notices the end
+	}
+}
+
+// sendCommit does not use the commit functions of the client. Those wait while the group
+// rebalances, which takes a whole session after a crash, and all keys would wait with them.
+func (m *member) sendCommit(ctx context.Context, c commit, generation int32) error {
+	topic := kmsg.OffsetCommitRequestTopic{Topic: m.topic, TopicID: m.topicID}
+	for _, part := range c.parts {
+		p := kmsg.NewOffsetCommitRequestTopicPartition()
+		p.Partition, p.Offset = part.partition.id, part.checkpoint.offset()
+		p.Metadata = new(part.checkpoint.metadata(m.topic, p.Partition))
+		topic.Partitions = append(topic.Partitions, p)
+	}
+	request := kmsg.NewPtrOffsetCommitRequest()
+	request.Group, request.MemberID, request.Generation = m.Name, c.memberID, generation
+	request.Topics = []kmsg.OffsetCommitRequestTopic{topic}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	response, err := request.RequestWith(ctx, m.client)
+	if err != nil {
+		return err
+	}
+	stored := 0
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+				return err
+			}
+			stored++
+		}
+	}
+	if stored != len(c.parts) {
+		return fmt.Errorf("the broker has answered for %d of %d partitions", stored, len(c.parts))
+	}
+	return nil
+}

@@ -1,0 +1,52 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/parley-go/parley/pubsub"
+)
+
+// fetchLoop moves records from the client into the window. It never waits for handlers, because
+// each poll holds up rebalances. The window pauses the partitions that have enough records.
+func (m *member) fetchLoop(ctx context.Context) {
+	for {
+		fetches := m.client.PollFetches(ctx)
+		if ctx.Err() != nil {
+			m.client.AllowRebalance()
+			return
+		}
+		fetches.EachPartition(m.takeFetch)
+		m.client.AllowRebalance()
+	}
+}
+
+func (m *member) takeFetch(f kgo.FetchTopicPartition) {
+	if n := len(f.Records); n > 0 {
+		if f.Partition > maxPartition || f.Records[n-1].Offset > maxOffset {
+			m.fail(fmt.Errorf("%w: offset %d of partition %d: the limits are %d and %d",
+				pubsub.ErrInvalid, f.Records[n-1].Offset, f.Partition, int64(maxOffset), maxPartition))
+			return
+		}
+		records := make([]*record, n)
+		for i, r := range f.Records {
+			records[i] = copyRecord(r)
+		}
+		m.window.add(f.Partition, records, f.HighWatermark)
+	}
+	session, isSession := errors.AsType[*kgo.ErrGroupSession](f.Err)
+	loss, isLoss := errors.AsType[*kgo.ErrDataLoss](f.Err)
+	switch {
+	case isSession:
+		m.report(groupProblem, fmt.Errorf("cannot be a member of group %s: %w", m.Name, session.Err))
+	case isLoss:
+		m.Logger.WarnContext(m.stopping, "kafka: the cluster has lost records", "error", loss)
+	case f.Err != nil:
+		m.report(fetchProblem(f.Partition), fmt.Errorf("cannot read partition %d of topic %s: %w", f.Partition, m.topic, f.Err))
+	default:
+		m.problems.set(fetchProblem(f.Partition), nil)
+	}
+}

@@ -1,0 +1,142 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/internal/consumer"
+)
+
+const (
+	requestTimeout = 5 * time.Second
+	leaveTimeout   = 2 * time.Second
+	retryPause     = time.Second
+)
+
+// A member is one client in the group. It does the I/O for its window.
+type member struct {
+	settings
+	client   *kgo.Client
+	window   *window
+	problems *problems
+	topicID  [16]byte // zero before Kafka 2.8
+
+	recheckTopics chan struct{}
+	stopping      context.Context // ends with the context of Consume, or with the first failure
+	stop          context.CancelFunc
+	failOnce      sync.Once
+	failure       error
+}
+
+// runMember consumes until ctx ends or the member fails.
+func runMember(ctx context.Context, s settings) error {
+	m := &member{settings: s, problems: newProblems(s.Logger), recheckTopics: make(chan struct{}, 1)}
+	m.window = newWindow(s, m.setPause)
+	m.stopping, m.stop = context.WithCancel(ctx)
+	defer m.stop()
+	s.showInMonitors(m.window, m.problems)
+	defer s.showInMonitors(nil, nil)
+
+	clientCtx, cancelClient := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelClient()
+	var err error
+	m.client, err = kgo.NewClient(m.clientOptions(clientCtx)...)
+	if err != nil {
+		return fmt.Errorf("%w: options: %w", pubsub.ErrInvalid, err)
+	}
+	var loops sync.WaitGroup
+	err = m.awaitTopics()
+	if err == nil {
+		m.client.AddConsumeTopics(m.topic) // joins the group
+		for _, loop := range []func(context.Context){m.fetchLoop, m.commitLoop, m.letterLoop, m.watchLoop} {
+			loops.Go(func() { loop(clientCtx) })
+		}
+		err = m.runHandlers()
+		err = errors.Join(err, m.leave(clientCtx))
+	}
+	cancelClient()
+	m.client.CloseAllowingRebalance()
+	loops.Wait()
+	m.fail(nil) // no later failure counts
+	if m.failure != nil {
+		return m.failure
+	}
+	return err
+}
+
+// fail stops the member as the end of its context would. The first error is the result.
+func (m *member) fail(err error) {
+	m.failOnce.Do(func() { m.failure = err })
+	m.stop()
+}
+
+// runHandlers returns when the member is stopping and all handlers have returned.
+func (m *member) runHandlers() error {
+	return consumer.Run(m.stopping, consumer.Config[delivery]{
+		Policy:     consumer.Policy{MaxDeliveries: m.MaxDeliveries, Backoff: m.Backoff},
+		Concurrent: m.Concurrent,
+		Lease:      m.Lease,
+		MaxRun:     m.MaxRun,
+		Grace:      m.Grace,
+		Logger:     m.Logger,
+		Handle:     func(ctx context.Context, d delivery) error { return m.handle(ctx, d.message(m.topic, d.number)) },
+		Exchange:   m.window.exchange,
+		Unanswered: func(error) bool { return false },
+	})
+}
+
+// leave commits, and tells the group. It returns an error if results are not stored.
+func (m *member) leave(ctx context.Context) error {
+	err := m.handOver(ctx, m.window.partitionIDs(), 0)
+	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
+	defer cancel()
+	_ = m.client.LeaveGroupContext(ctx) // after a failure, the group waits for the end of the session
+	return err
+}
+
+// awaitTopics waits until Kafka confirms that both topics exist.
+func (m *member) awaitTopics() error {
+	for {
+		id, err := m.findTopics(m.stopping)
+		if m.stopping.Err() != nil {
+			return errors.Join(contexterror.Of(m.stopping), m.problems.err())
+		}
+		m.report(topicsProblem, err)
+		if err == nil {
+			m.topicID = id
+			return nil
+		}
+		_ = wait.Sleep(m.stopping, retryPause) // the next round notices the end
+	}
+}
+
+// watchLoop looks for what is stuck without an error, and for topics that were deleted.
+func (m *member) watchLoop(ctx context.Context) {
+	for wait.Slept(ctx, retryPause) {
+		m.problems.set(lettersStuck, m.window.stuckLetters())
+		m.problems.set(partitionStopped, m.window.stoppedPartitions())
+		m.problems.expire()
+		select {
+		case <-m.recheckTopics:
+			m.checkTopicsRemain(ctx)
+		default:
+		}
+	}
+}
+
+func (m *member) setPause(partition int32, paused bool) {
+	partitions := map[string][]int32{m.topic: {partition}}
+	if paused {
+		m.client.PauseFetchPartitions(partitions)
+	} else {
+		m.client.ResumeFetchPartitions(partitions)
+	}
+}

@@ -1,0 +1,93 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"reflect"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/parley-go/parley/pubsub"
+)
+
+// refusedOptions has the reason for each option that Consume cannot work with. constant: a table.
+var refusedOptions = []struct {
+	names  []string
+	reason string
+}{
+	{[]string{"ConsumeTopics", "ConsumePartitions", "ConsumeRegex"}, "Consume reads only the topic of its argument"},
+	{[]string{"ConsumerGroup", "ShareGroup"}, "Group.Name names the group"},
+	{[]string{"ConsumeStartOffset", "ConsumeResetOffset", "AdjustFetchOffsetsFn"}, "Group.Start and the commits say where to read"},
+	{[]string{"OnOffsetsFetched"}, "Consume needs this callback itself"},
+	{[]string{"ServerSideBalancer"}, "only a classic group lets a commit renew the session"},
+	{[]string{"InstanceID"}, "a second process with the same ID would take over while handlers still run"},
+	{[]string{"TransactionalID", "ManualFlushing", "DefaultProduceTopicAlways", "RequiredAcks"}, "dead letters could be lost"},
+}
+
+// checkOptions returns an ErrInvalid for the refusedOptions. Options are opaque, so it compares
+// two clients that cannot connect: one with the options, and one without.
+func checkOptions(opts []kgo.Opt) error {
+	if slices.Contains(opts, nil) {
+		return fmt.Errorf("%w: an option is nil", pubsub.ErrInvalid)
+	}
+	offline := []kgo.Opt{
+		kgo.Dialer(func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }),
+	}
+	plain, err := kgo.NewClient(offline...)
+	if err != nil {
+		return err
+	}
+	defer plain.Close()
+	for _, opt := range opts {
+		switch opt.(type) {
+		case kgo.GroupOpt, kgo.ConsumerOpt, kgo.ProducerOpt: // the others can have effects, such as hooks
+			offline = append(offline, opt)
+		}
+	}
+	given, err := kgo.NewClient(offline...)
+	if err != nil { // without a group, the client also refuses the callbacks for partitions, and automatic commits
+		return fmt.Errorf("%w: options, checked without the group and the commits that Consume manages: %w", pubsub.ErrInvalid, err)
+	}
+	defer given.Close()
+	var errs []error
+	for _, refused := range refusedOptions {
+		for _, name := range refused.names {
+			if !reflect.DeepEqual(plain.OptValue(name), given.OptValue(name)) {
+				errs = append(errs, fmt.Errorf("%w: option kgo.%s: leave it out, because %s", pubsub.ErrInvalid, name, refused.reason))
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+// clientOptions returns the options of the caller between those that they may replace, and those
+// that the guarantees depend on. The client ends with ctx.
+func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
+	defaults := []kgo.Opt{
+		kgo.FetchMaxWait(500 * time.Millisecond), // a resumed partition waits for the running fetch
+		kgo.ProducerLinger(0),
+	}
+	required := []kgo.Opt{
+		kgo.WithContext(ctx),
+		kgo.WithHooks(connectHook{m}),
+		kgo.ConsumerGroup(m.Name),
+		kgo.DisableAutoCommit(),
+		kgo.SessionTimeout(m.session()),
+		kgo.HeartbeatInterval(time.Second),
+		kgo.RebalanceTimeout(m.session() + min(m.Grace, 24*time.Hour) + time.Minute),
+		kgo.BlockRebalanceOnPoll(), // so that no record of an earlier assignment enters a later one
+		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
+		kgo.KeepControlRecords(), // a commit must pass the marker at the end of a transaction
+		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),
+		kgo.OnPartitionsAssigned(m.onJoined),
+		kgo.OnOffsetsFetched(m.onOffsetsFetched),
+		kgo.AdjustFetchOffsetsFn(m.adjustOffsets),
+		kgo.OnPartitionsRevoked(m.onRevoked),
+		kgo.OnPartitionsLost(m.onLost),
+	}
+	return slices.Concat(defaults, m.opts, required)
+}

@@ -1,0 +1,212 @@
+package kafka
+
+import (
+	"cmp"
+	"slices"
+	"time"
+)
+
+const (
+	// maxUnsettledBytes limits the heads of a partition and the records behind them.
+	maxUnsettledBytes = 32 << 20
+	// maxFetchedBytes is the size of the records read ahead at which fetching pauses.
+	maxFetchedBytes = 4 << 20
+	// replayPatience is how long a partition waits for the rest of the range of its checkpoint.
+	replayPatience = 30 * time.Second
+	// noOffset is the position of a partition that has neither a commit nor a record yet.
+	noOffset = -1
+)
+
+// A partition has the unsettled records of one partition, and decides which of them may run. A
+// record is fetched first, and reached when a handler is free. It becomes a head when the previous
+// record of its key is settled, and may run when a commit has stored that.
+type partition struct {
+	id int32
+
+	fetched      []*record // not reached yet
+	fetchedBytes int
+	fetchedAt    time.Time
+	logEnd       int64 // as of the latest fetch
+
+	next      int64 // the offset after the last reached record, or noOffset
+	heads     map[int64]*record
+	keys      map[string]*keyQueue
+	held      []*keyQueue // their previous head is settled, but not committed
+	heldHeads int         // how many of those have a head
+	bytes     int         // of the reached records that are unsettled
+	movedAt   time.Time   // the latest fetch into an empty queue, or settling of a record
+
+	replay       *replay // nil when the range of the first checkpoint is read
+	replayGaveUp bool    // commits no longer wait for that
+	dropped      int     // heads that the replay has not found
+
+	version, committed uint64 // they differ if the checkpoint has changed since the last commit
+	paused, leaving    bool
+}
+
+// A keyQueue has the unsettled records of a key. The first is the head.
+type keyQueue struct {
+	key     string
+	records []*record
+}
+
+func newPartition(id int32, c checkpoint, now time.Time) *partition {
+	p := &partition{id: id, next: c.offset(), fetchedAt: now, heads: map[int64]*record{}, keys: map[string]*keyQueue{}}
+	p.version++ // the first commit stores Group.Start, and confirms the membership
+	if len(c.heads) > 0 {
+		p.replay = newReplay(c)
+	}
+	return p
+}
+
+// add takes the records of a fetch, of which there is at least one.
+func (p *partition) add(records []*record, logEnd int64, now time.Time) {
+	p.logEnd = logEnd
+	if p.replay != nil && logEnd < p.replay.checkpoint.end { // Kafka has lost records, and may use their offsets again
+		p.replay = nil
+		p.version++
+	}
+	if p.next == noOffset {
+		p.next = records[0].offset
+	}
+	if len(p.fetched) == 0 {
+		p.movedAt = now
+	}
+	p.fetched = append(p.fetched, records...)
+	p.fetchedAt = now
+	for _, r := range records {
+		p.fetchedBytes += r.size
+	}
+}
+
+// canReach reports whether the caller may call reach.
+func (p *partition) canReach() bool { return len(p.fetched) > 0 && !p.leaving && !p.isFull() }
+
+// isFull reports whether the first fetched record must wait until other records are settled.
+func (p *partition) isFull() bool {
+	switch r := p.fetched[0]; {
+	case r.offset < p.next: // Kafka has lost records, and uses their offsets again
+		return len(p.heads) > 0
+	case p.replay != nil && p.replay.covers(r): // the previous owner has kept the limits
+		return false
+	}
+	return len(p.heads) >= maxHeads || p.bytes >= maxUnsettledBytes
+}
+
+// reach takes the first fetched record, and returns it if it may run now.
+func (p *partition) reach() *record {
+	r := p.fetched[0]
+	p.fetched[0] = nil
+	p.fetched = p.fetched[1:]
+	p.fetchedBytes -= r.size
+	unsettled := p.isUnsettled(r)
+	p.next = r.offset + 1
+	p.version++
+	if !unsettled || r.isMarker {
+		return nil
+	}
+	p.bytes += r.size
+	if q := p.keys[r.key]; q != nil {
+		q.records = append(q.records, r)
+		if len(q.records) == 1 {
+			p.holdHead(r)
+		}
+		return nil
+	}
+	if r.key != "" {
+		p.keys[r.key] = &keyQueue{key: r.key, records: []*record{r}}
+	}
+	p.heads[r.offset] = r
+	return r
+}
+
+// isUnsettled asks the replay about the record that is being reached, and ends the replay.
+func (p *partition) isUnsettled(r *record) bool {
+	replay := p.replay
+	if replay == nil {
+		return true
+	}
+	if r.offset < p.next || !replay.covers(r) {
+		p.dropped += replay.missingBefore(r)
+		p.replay = nil
+		return true
+	}
+	if r.offset+1 == replay.checkpoint.end {
+		p.replay = nil
+	}
+	return replay.isUnsettled(r)
+}
+
+func (p *partition) holdHead(r *record) {
+	p.heads[r.offset] = r
+	p.heldHeads++
+}
+
+// settle removes a head. The next record of its key waits for a commit.
+func (p *partition) settle(r *record, now time.Time) {
+	delete(p.heads, r.offset)
+	p.bytes -= r.size
+	p.movedAt = now
+	p.version++
+	q := p.keys[r.key]
+	if q == nil {
+		return
+	}
+	q.records[0] = nil
+	q.records = q.records[1:]
+	p.held = append(p.held, q)
+	if len(q.records) > 0 {
+		p.holdHead(q.records[0])
+	}
+}
+
+// isReplaying reports whether the partition must keep its first checkpoint. A new one could not say
+// which records in the rest of that range are settled.
+func (p *partition) isReplaying() bool { return p.replay != nil && !p.replayGaveUp }
+
+// checkReplay stops waiting for the end of the range if no records come, because compaction may
+// have deleted it. The replay goes on, but a later owner would repeat the rest of the range.
+func (p *partition) checkReplay(now time.Time) {
+	if p.isReplaying() && len(p.fetched) == 0 && now.Sub(p.fetchedAt) >= replayPatience {
+		p.replayGaveUp = true
+		p.version++
+	}
+}
+
+// checkpoint returns what to commit, and for how many of the held keys that stores the last result.
+func (p *partition) checkpoint() (c checkpoint, held int) {
+	if p.isReplaying() {
+		return p.replay.checkpoint, 0
+	}
+	c = checkpoint{heads: make([]listedHead, 0, len(p.heads)), end: p.next}
+	for _, r := range p.heads {
+		c.heads = append(c.heads, listHead(r))
+	}
+	slices.SortFunc(c.heads, func(a, b listedHead) int { return cmp.Compare(a.offset, b.offset) })
+	return c, len(p.held)
+}
+
+// release returns the heads of the first held keys, after a commit has allowed them to run.
+func (p *partition) release(held int) (heads []*record) {
+	for _, q := range p.held[:held] {
+		if len(q.records) == 0 {
+			delete(p.keys, q.key)
+		} else {
+			heads = append(heads, q.records[0])
+		}
+	}
+	p.held = slices.Delete(p.held, 0, held)
+	p.heldHeads -= len(heads)
+	return heads
+}
+
+// needsCommit reports whether a commit would store anything new.
+func (p *partition) needsCommit() bool { return p.next != noOffset && p.version != p.committed }
+
+// shouldPause reports whether the partition has read far enough ahead.
+func (p *partition) shouldPause() bool {
+	if p.paused {
+		return p.fetchedBytes > maxFetchedBytes/2
+	}
+	return p.fetchedBytes > maxFetchedBytes
+}

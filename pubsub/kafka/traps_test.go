@@ -1,0 +1,295 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/retry"
+)
+
+// This file has the ways in which parallel consumers of Kafka are known to lose records or to hang.
+
+// leaveUnsettled runs a consumer that postpones some records, and stops it.
+func (c *cluster) leaveUnsettled(which func(n int) bool) {
+	p := c.start(pubsub.Group{}, postponing(which))
+	settle()
+	require.ErrorIs(c.t, p.stop(), context.Canceled)
+}
+
+func TestRecordsBehindAHeadThatRetentionDeletesAreDelivered(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 10, 1)...)
+		c.leaveUnsettled(always)
+		require.NoError(t, c.DeleteRecords(topic, 0, 1))
+		p := c.start(pubsub.Group{}, nil)
+		settle()
+		require.Equal(t, numbers(1, 9), p.numbers())
+		require.Equal(t, 1, p.Status().Dropped)
+	})
+}
+
+func TestRecordsBehindAHeadThatCompactionDeletesAreDelivered(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		require.NoError(t, c.DeleteTopic(topic))
+		require.NoError(t, c.CreateTopic(topic, 1, map[string]string{"cleanup.policy": "compact"}))
+		for i, key := range []string{"a", "b", "b", "c"} {
+			c.produce(kgo.KeyStringRecord(key, fmt.Sprint(i)))
+		}
+		c.leaveUnsettled(func(n int) bool { return n < 2 })
+		c.Compact()
+		require.Len(t, c.readAll(topic), 3)
+		p := c.start(pubsub.Group{}, nil)
+		settle()
+		require.Equal(t, []int{0, 2, 3}, p.sortedNumbers(), "3 comes again, because the key of 1 is unknown")
+	})
+}
+
+func TestAHeadThatIsSettledBeforeTheRestOfItsKeyIsReadLosesNothing(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		for _, r := range numbered(0, 6, 5) { // a batch for each
+			c.produce(r)
+		}
+		c.leaveUnsettled(func(n int) bool { return n == 0 })
+		failFetches := c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Err: kerr.LeaderNotAvailable, Count: -1, When: func(r kmsg.Request) bool {
+			topics := r.(*kmsg.FetchRequest).Topics
+			return len(topics) == 0 || topics[0].Partitions[0].FetchOffset > 0
+		}})
+		second := c.start(pubsub.Group{}, nil, kgo.FetchMaxPartitionBytes(1), kgo.DisableFetchSessions())
+		settle()
+		require.Equal(t, []int{0}, second.numbers())
+		require.ErrorIs(t, second.stop(), context.Canceled)
+
+		failFetches.Remove()
+		third := c.start(pubsub.Group{}, nil)
+		settle()
+		require.Equal(t, []int{0, 5}, third.numbers())
+	})
+}
+
+func TestMetadataThatCannotBeTrustedSkipsNoRecord(t *testing.T) {
+	allSettled := checkpoint{heads: []listedHead{{offset: 2}}, end: 10}
+	valid := allSettled.metadata(topic, 0)
+	for name, metadata := range map[string]string{
+		"of another program":   "bgAJAAEC",
+		"of franz-go":          "kgo-0b5cd0f3-7d27",
+		"cut":                  valid[:len(valid)-1],
+		"of another partition": allSettled.metadata(topic, 1),
+		"of another offset":    checkpoint{heads: []listedHead{{offset: 1}}, end: 10}.metadata(topic, 0),
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 1, func(t *testing.T, c *cluster) {
+				c.produce(numbered(0, 10, 10)...)
+				c.commitAsTool(2, metadata)
+				p := c.start(pubsub.Group{}, nil)
+				settle()
+				require.Equal(t, numbers(2, 8), p.numbers())
+				require.Contains(t, p.logged(), "ignoring the metadata")
+			})
+		})
+	}
+}
+
+func TestACommitBeyondTheEndOfTheLogSkipsNoRecord(t *testing.T) {
+	for _, lost := range []checkpoint{{end: 50}, {heads: []listedHead{{offset: 0}}, end: 50}} {
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			c.produce(numbered(0, 10, 10)...)
+			c.commitAsTool(lost.offset(), lost.metadata(topic, 0))
+			p := c.start(pubsub.Group{}, nil)
+			settle()
+			require.Equal(t, numbers(0, 10), p.numbers())
+			require.EqualValues(t, 10, c.committed(0).Offset)
+		})
+	}
+}
+
+func TestOffsetsThatKafkaUsesAgainAreDeliveredAgain(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 2, 4)...)
+		c.produce(numbered(2, 2, 4)...)
+		p := c.start(pubsub.Group{Backoff: retry.Constant(time.Minute)}, func(_ context.Context, m pubsub.Message) error {
+			if numberOf(m) == 0 && m.Delivery == 1 {
+				return errors.New("once")
+			}
+			return nil
+		})
+		settle()
+		c.lostFrom.Store(2)
+		require.NoError(t, c.MoveTopicPartition(topic, 0, (c.LeaderFor(topic, 0)+1)%3))
+		settle()
+		require.Contains(t, p.logged(), "the cluster has lost records")
+		require.ErrorContains(t, p.Err(), "partition 0 has stopped, because Kafka uses its offsets again")
+		time.Sleep(time.Minute)
+		require.Equal(t, []int{1, 2, 3, 0, 2, 3}, p.numbers())
+	})
+}
+
+func TestFailingKeysStopAPartitionBeforeItsMetadataIsTooLong(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		const n = 6000
+		c.produce(numbered(0, n, n)...)
+		first := c.start(pubsub.Group{Concurrent: 64}, postponing(func(n int) bool { return n%10 == 0 }))
+		settle()
+		const want = "partition 0 has stopped, because it has the limit of 500 unfinished keys; the last error was: the bank is closed"
+		require.EqualError(t, first.Err(), want)
+		require.Equal(t, 1, strings.Count(first.logged(), want))
+		require.True(t, first.Status().WindowFull)
+		require.Equal(t, maxHeads, first.Status().Retrying)
+		require.Equal(t, n-len(first.numbers()), first.Status().Unsettled())
+		require.LessOrEqual(t, c.longestMetadata.Load(), int64(1400))
+		require.ErrorIs(t, first.stop(), context.Canceled)
+
+		second := c.start(pubsub.Group{Concurrent: 64}, nil)
+		settle()
+		require.Len(t, second.numbers(), n-len(first.numbers()))
+	})
+}
+
+func TestAPausedPartitionResumesWhenItComesBack(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
+		const n = 1400 // each partition has 500 heads, and more than maxFetchedBytes after them
+		records := numbered(0, n, n)
+		for i, r := range records {
+			r.Partition = int32(i % 2)
+			if i >= 2*maxHeads {
+				r.Value = fmt.Appendf(nil, "%-30000s", r.Value)
+			}
+		}
+		require.NoError(t, c.client(kgo.RecordPartitioner(kgo.ManualPartitioner())).ProduceSync(t.Context(), records...).FirstErr())
+		reopens := time.Now().Add(time.Minute)
+		untilReopening := func(context.Context, pubsub.Message) error {
+			if d := time.Until(reopens); d > 0 {
+				return pubsub.Postpone(nil, d)
+			}
+			return nil
+		}
+		first := c.start(pubsub.Group{}, untilReopening)
+		settle()
+		require.ErrorContains(t, first.Err(), "2 partitions have stopped")
+		second := c.start(pubsub.Group{}, untilReopening)
+		settle()
+		require.Equal(t, maxHeads, second.Status().Retrying)
+		require.ErrorIs(t, second.stop(), context.Canceled)
+		time.Sleep(time.Minute)
+		require.Equal(t, numbers(0, n), first.sortedNumbers())
+	})
+}
+
+func TestARevocationWaitsNeitherForCommitsNorForHandlersWithoutEnd(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 20, 20)...)
+		finish := make(chan struct{})
+		defer close(finish)
+		first := c.start(pubsub.Group{Concurrent: 20}, func(_ context.Context, m pubsub.Message) error {
+			if numberOf(m) >= 10 {
+				<-finish
+			}
+			return pubsub.Postpone(nil, time.Hour)
+		})
+		settle()
+		firstID := c.GroupInfo(groupName).Members[0].MemberID
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.CoordinatorLoadInProgress, Count: -1, When: func(r kmsg.Request) bool {
+			return r.(*kmsg.OffsetCommitRequest).MemberID == firstID
+		}})
+		c.produce(numbered(-20, 20, 20)...) // so that there is something to commit
+		second := c.start(pubsub.Group{}, nil)
+		time.Sleep(12 * time.Second)
+		require.NotEmpty(t, second.numbers())
+		require.ErrorContains(t, first.Err(), "commits of group billing fail")
+	})
+}
+
+func TestNoKeyGoesOnWhileCommitsFail(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		p := c.start(pubsub.Group{}, nil)
+		c.produce(numbered(0, 2, 2)...)
+		settle()
+		fault := c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.UnknownServerError, Count: -1})
+		c.produce(numbered(2, 8, 2)...)
+		settle()
+		require.Equal(t, numbers(0, 4), p.numbers())
+		require.ErrorIs(t, p.Err(), kerr.UnknownServerError)
+		require.Equal(t, 1, strings.Count(p.logged(), "commits of group billing fail: UNKNOWN_SERVER_ERROR"))
+
+		fault.Remove()
+		settle()
+		require.Equal(t, numbers(0, 10), p.sortedNumbers())
+		require.NoError(t, p.Err())
+		require.Contains(t, p.logged(), "a problem has ended")
+	})
+}
+
+func TestALateCommitReleasesNoKeyAndIsRepaired(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 1, 1)...)
+		p := c.start(pubsub.Group{}, func(_ context.Context, m pubsub.Message) error {
+			if numberOf(m) == 1 {
+				c.commitDelay.Store(int64(2 * requestTimeout))
+			}
+			return nil
+		})
+		settle()
+		c.produce(numbered(1, 9, 1)...)
+		time.Sleep(requestTimeout + time.Second)
+		require.Equal(t, []int{0, 1}, p.numbers())
+		require.ErrorIs(t, p.Err(), context.DeadlineExceeded)
+		settle()
+		require.Equal(t, numbers(0, 10), p.numbers())
+
+		_, err := c.delayedCommit.Load().RequestWith(t.Context(), c.client()) // as if the network had kept it
+		require.NoError(t, err)
+		require.EqualValues(t, 2, c.committed(0).Offset)
+		settle()
+		require.EqualValues(t, 10, c.committed(0).Offset)
+	})
+}
+
+func TestCommitsPassTransactionMarkersAndAbortedRecords(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		producer := c.client(kgo.TransactionalID("shop"))
+		for i, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit, kgo.TryAbort} {
+			require.NoError(t, producer.BeginTransaction())
+			require.NoError(t, producer.ProduceSync(t.Context(), numbered(2*i, 2, 1)...).FirstErr())
+			require.NoError(t, producer.EndTransaction(t.Context(), end))
+		}
+		p := c.start(pubsub.Group{}, nil)
+		settle()
+		require.Equal(t, []int{2, 3}, p.numbers())
+		require.Equal(t, c.PartitionInfo(topic, 0).HighWatermark, c.committed(0).Offset)
+		require.Zero(t, p.Status().Unsettled())
+	})
+}
+
+// franz-go joins again without reporting the loss of its partitions if the answer to a join is
+// that the member is unknown.
+func TestAMemberThatIsRemovedDuringARebalanceReadsTheCommitsAgain(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 4, 4)...)
+		first := c.start(pubsub.Group{}, postponing(func(n int) bool { return n == 1 }))
+		settle()
+		id := c.GroupInfo(groupName).Members[0].MemberID
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.JoinGroup}, Err: kerr.UnknownMemberID, TopLevel: true, When: func(r kmsg.Request) bool {
+			return r.(*kmsg.JoinGroupRequest).MemberID == id
+		}})
+		second := c.start(pubsub.Group{}, postponing(always))
+		time.Sleep(2 * time.Minute) // the group waits for the old ID
+		require.ErrorIs(t, second.stop(), context.Canceled)
+		c.produce(numbered(4, 1, 5)...)
+		settle()
+		synctest.Wait()
+		require.Contains(t, first.logged(), "the group has removed this consumer")
+		require.Equal(t, []int{0, 2, 3, 4}, first.numbers())
+		require.NoError(t, first.Err())
+	})
+}

@@ -1,0 +1,226 @@
+package kafka
+
+import (
+	"context"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/internal/group"
+)
+
+// A window has the partitions of a member, and does no I/O. Their heads that may run are in one
+// group.State, which keeps the leases and back-offs. For the handlers, the window is the broker.
+type window struct {
+	settings
+	start    time.Time
+	setPause func(partition int32, paused bool) // must not block
+
+	// Each channel wakes one goroutine.
+	wakeExchange, wakeCommitter, wakeLetters chan struct{}
+
+	mu         sync.Mutex
+	changed    wait.Change // a handler has returned, a dead letter is stored, or a commit has ended
+	state      *group.State
+	partitions map[int32]*partition
+	order      []*partition // they take turns
+	turn       int
+
+	memberID     string          // under which the partitions were assigned
+	confirmed    time.Time       // when the latest successful commit was sent
+	committedAll time.Time       // when the latest commit of all partitions was sent
+	canceled     []group.LeaseID // the handlers have yet to learn that these have ended
+	isStarved    bool            // a handler is free, and no record may run
+
+	letters             []letter // not stored yet
+	storedLetters       int
+	droppedByPartitions int // by those that have left
+}
+
+func newWindow(s settings, setPause func(partition int32, paused bool)) *window {
+	return &window{
+		settings: s, start: time.Now(), setPause: setPause,
+		wakeExchange: make(chan struct{}, 1), wakeCommitter: make(chan struct{}, 1), wakeLetters: make(chan struct{}, 1),
+		state: group.New(1, math.MaxUint64), partitions: map[int32]*partition{},
+	}
+}
+
+// clock returns a time as the State takes it.
+func (w *window) clock(now time.Time) int64 { return int64(now.Sub(w.start)) }
+
+// setMemberID reports false if the partitions were assigned under another ID. Other members may
+// have had them since.
+func (w *window) setMemberID(id string) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if id != w.memberID && len(w.partitions) > 0 {
+		return false
+	}
+	if id != w.memberID {
+		w.memberID, w.confirmed = id, time.Time{}
+	}
+	return true
+}
+
+// assign adds a partition. It replaces one whose assignment a rebalance has interrupted.
+func (w *window) assign(id int32, c checkpoint) {
+	w.remove([]int32{id})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p := newPartition(id, c, time.Now())
+	w.partitions[id] = p
+	w.order = append(w.order, p)
+	wait.Wake(w.wakeCommitter)
+}
+
+// position returns the offset from which a partition is read, or noOffset.
+func (w *window) position(id int32) int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if p := w.partitions[id]; p != nil {
+		return p.next
+	}
+	return noOffset
+}
+
+// partitionIDs returns the assigned partitions.
+func (w *window) partitionIDs() (ids []int32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.order {
+		ids = append(ids, p.id)
+	}
+	return ids
+}
+
+// add takes the records of a fetch, of which there is at least one.
+func (w *window) add(id int32, records []*record, logEnd int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	p := w.partitions[id]
+	if p == nil {
+		return
+	}
+	if p.next == noOffset {
+		wait.Wake(w.wakeCommitter)
+	}
+	p.add(records, logEnd, time.Now())
+	w.updatePause(p)
+	wait.Wake(w.wakeExchange)
+}
+
+func (w *window) updatePause(p *partition) {
+	if pause := p.shouldPause(); pause != p.paused {
+		p.paused = pause
+		w.setPause(p.id, pause)
+	}
+}
+
+// find returns a head and its partition, or nil for the head if it is gone.
+func (w *window) find(id uint64) (*partition, *record) {
+	partition, offset := Split(pubsub.Offset(id))
+	p := w.partitions[partition]
+	if p == nil {
+		return nil, nil
+	}
+	return p, p.heads[offset]
+}
+
+// admit lets a head run.
+func (w *window) admit(r *record) {
+	w.state.Insert(group.Message{Offset: r.id(), Deliveries: r.deliveries})
+}
+
+// each calls f for those of some partitions that are assigned. The caller holds w.mu.
+func (w *window) each(ids []int32, f func(*partition)) {
+	for _, id := range ids {
+		if p := w.partitions[id]; p != nil {
+			f(p)
+		}
+	}
+}
+
+// stopDeliveries starts no more handlers for some partitions.
+func (w *window) stopDeliveries(ids []int32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.each(ids, func(p *partition) { p.leaving = true })
+}
+
+// cancelHandlers ends the contexts of the handlers of some partitions.
+func (w *window) cancelHandlers(ids []int32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.each(ids, w.cancel)
+}
+
+func (w *window) cancel(p *partition) {
+	for _, r := range p.heads {
+		if !r.canceled && w.state.IsLeased(r.id()) {
+			r.canceled = true
+			w.canceled = append(w.canceled, r.lease)
+			wait.Wake(w.wakeExchange)
+		}
+	}
+}
+
+// remove forgets some partitions, and ends the contexts of their handlers.
+func (w *window) remove(ids []int32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.each(ids, func(p *partition) {
+		w.cancel(p)
+		for _, r := range p.heads {
+			w.state.Settle(r.id())
+		}
+		if p.paused { // the client would keep the pause for the next assignment
+			w.setPause(p.id, false)
+		}
+		w.droppedByPartitions += p.dropped
+		delete(w.partitions, p.id)
+		w.order = slices.DeleteFunc(w.order, func(other *partition) bool { return other == p })
+		w.letters = slices.DeleteFunc(w.letters, func(l letter) bool { return l.partition == p.id })
+	})
+	w.changed.Announce()
+}
+
+// awaitIdle waits until some partitions have no running handlers and no dead letters to store.
+func (w *window) awaitIdle(ctx context.Context, ids []int32, limit time.Duration) {
+	w.await(ctx, ids, limit, func(p *partition) bool {
+		for _, r := range p.heads {
+			if r.exhausted || w.state.IsLeased(r.id()) {
+				return false
+			}
+		}
+		return true
+	})
+}
+
+// awaitCommit reports whether commits have stored the progress of some partitions in time.
+func (w *window) awaitCommit(ctx context.Context, ids []int32, limit time.Duration) bool {
+	wait.Wake(w.wakeCommitter)
+	return w.await(ctx, ids, limit, func(p *partition) bool { return !p.needsCommit() })
+}
+
+// await reports whether a condition has become true for each of some partitions in time.
+func (w *window) await(ctx context.Context, ids []int32, limit time.Duration, condition func(*partition) bool) bool {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	for {
+		done := true
+		w.mu.Lock()
+		w.each(ids, func(p *partition) { done = done && condition(p) })
+		changed := w.changed.Next()
+		w.mu.Unlock()
+		if done || ctx.Err() != nil {
+			return done
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+		}
+	}
+}

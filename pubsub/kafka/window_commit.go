@@ -1,0 +1,95 @@
+package kafka
+
+import (
+	"time"
+
+	"github.com/parley-go/parley/internal/wait"
+)
+
+// A commit has the checkpoints for one request.
+type commit struct {
+	memberID string
+	sent     time.Time
+	parts    []commitPart
+}
+
+type commitPart struct {
+	partition  *partition // outside of the window, only its id may be read
+	checkpoint checkpoint
+	version    uint64
+	held       int
+}
+
+// isCommitUrgent reports whether anything waits for a commit. For heads, that is when the handlers
+// will soon need them, because committing earlier would only make more commits.
+func (w *window) isCommitUrgent(now time.Time) bool {
+	held := 0
+	for _, p := range w.order {
+		if p.needsCommit() && (p.leaving || !w.isConfirmed(now)) {
+			return true
+		}
+		if !p.isReplaying() {
+			held += p.heldHeads
+		}
+	}
+	return held > 0 && (w.isStarved || held >= w.state.Len())
+}
+
+// nextCommit returns the checkpoints that have changed. Often enough to keep the membership
+// confirmed, it returns all, which also repairs the effect of a commit that has arrived late.
+// With onlyUrgent, it returns none unless anything waits for them.
+func (w *window) nextCommit(onlyUrgent bool) commit {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	c := commit{memberID: w.memberID, sent: time.Now()}
+	if onlyUrgent && !w.isCommitUrgent(c.sent) {
+		return c
+	}
+	all := c.sent.Sub(w.committedAll) >= w.confirmedFor()/4 || !w.isConfirmed(c.sent)
+	if all {
+		w.committedAll = c.sent
+	}
+	for _, p := range w.order {
+		p.checkReplay(c.sent)
+		if p.needsCommit() || all && p.next != noOffset {
+			part := commitPart{partition: p, version: p.version}
+			part.checkpoint, part.held = p.checkpoint()
+			c.parts = append(c.parts, part)
+		}
+	}
+	return c
+}
+
+// commitSucceeded lets the heads run that have waited for a commit.
+func (w *window) commitSucceeded(c commit) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if c.memberID == w.memberID {
+		w.confirmed = c.sent
+	}
+	for _, part := range c.parts {
+		p := part.partition
+		if w.partitions[p.id] != p {
+			continue
+		}
+		p.committed = part.version
+		for _, head := range p.release(part.held) {
+			w.admit(head)
+		}
+	}
+	w.isStarved = false // the exchange checks again
+	w.changed.Announce()
+	wait.Wake(w.wakeExchange)
+}
+
+// commitFailed makes the next commit a complete one. If Kafka has said that the member is not in
+// the group, it ends all leases.
+func (w *window) commitFailed(c commit, notMember bool) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.committedAll = time.Time{}
+	if notMember && c.memberID == w.memberID {
+		w.confirmed = time.Time{}
+		wait.Wake(w.wakeExchange)
+	}
+}

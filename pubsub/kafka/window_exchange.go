@@ -1,0 +1,160 @@
+package kafka
+
+import (
+	"context"
+	"time"
+
+	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/pubsub/internal/consumer"
+	"github.com/parley-go/parley/pubsub/internal/group"
+)
+
+// A delivery is a record on its way to a handler.
+type delivery struct {
+	*record
+	number int
+}
+
+type response = consumer.Response[delivery]
+
+// exchange takes the results of the handlers, and waits for records that may run. It never fails.
+func (w *window) exchange(ctx context.Context, q *consumer.Request) (r response, _ error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := time.Now()
+	deadline := w.clock(now) + int64(q.Wait)
+	w.tick(now)
+	r.Lost = w.report(now, q)
+	for {
+		if w.isConfirmed(now) {
+			r.Deliveries = w.grant(now, q)
+		} else {
+			w.cancelAll()
+		}
+		hasNews := len(r.Deliveries) > 0 || len(w.canceled) > 0
+		r.Lost = append(r.Lost, w.canceled...)
+		w.canceled = nil
+		w.isStarved = len(r.Deliveries) < q.Room
+		w.state.ForgetChanges()
+		if w.isCommitUrgent(now) {
+			wait.Wake(w.wakeCommitter)
+		}
+		if hasNews || w.clock(now) >= deadline || ctx.Err() != nil {
+			return r, nil
+		}
+		w.sleep(ctx, time.Duration(min(deadline, w.state.Due())-w.clock(now)))
+		if ctx.Err() != nil {
+			return r, nil
+		}
+		now = time.Now()
+		w.tick(now)
+	}
+}
+
+// sleep releases the lock until the exchange may have something to do.
+func (w *window) sleep(ctx context.Context, d time.Duration) {
+	w.mu.Unlock()
+	defer w.mu.Lock()
+	select {
+	case <-w.wakeExchange:
+	case <-time.After(d):
+	case <-ctx.Done():
+	}
+}
+
+// isConfirmed reports whether a lease that begins now ends before Kafka can give its partition away.
+func (w *window) isConfirmed(now time.Time) bool { return now.Sub(w.confirmed) < w.confirmedFor() }
+
+func (w *window) cancelAll() {
+	if !w.state.AnyLeased() {
+		return
+	}
+	for _, p := range w.order {
+		w.cancel(p)
+	}
+}
+
+// tick ends the back-offs that are due, and the leases of handlers that ignore their contexts.
+func (w *window) tick(now time.Time) {
+	w.state.Tick(w.clock(now))
+	for _, m := range w.state.Losses() {
+		p, r := w.find(m.Offset)
+		r.lease = group.LeaseID{}
+		if m.Reason == "" {
+			r.deliveries = m.Deliveries
+			p.version++
+		}
+		w.changed.Announce()
+	}
+	w.collectLetters(now)
+}
+
+// report applies the results of a request, and returns the leases that had ended before.
+func (w *window) report(now time.Time, q *consumer.Request) []group.LeaseID {
+	for i := range q.Reports {
+		report := &q.Reports[i]
+		p, r := w.find(report.Offset)
+		if r == nil || r.lease != report.LeaseID || report.Outcome < group.Done {
+			continue
+		}
+		r.lease, r.hasFailed = group.LeaseID{}, report.Outcome != group.Done
+		switch {
+		case report.Outcome == group.Done:
+			p.settle(r, now)
+		case r.canceled:
+			report.Outcome, report.Delay = group.Rejected, 0
+		case report.Outcome == group.Retry:
+			m, _ := w.state.Find(report.Offset)
+			r.deliveries = m.Deliveries
+			p.version++
+		}
+	}
+	lost := w.state.Report(w.clock(now), &q.Request)
+	w.collectLetters(now)
+	w.changed.Announce()
+	return lost
+}
+
+// grant leases as many heads as the request has room for.
+func (w *window) grant(now time.Time, q *consumer.Request) (deliveries []consumer.Delivery[delivery]) {
+	clock := w.clock(now)
+	for len(deliveries) < q.Room {
+		m, ok := w.state.Peek(clock, &q.Request)
+		if !ok {
+			if w.state.Reserved(clock, &q.Request) || !w.state.HasRoom(w.Window) || !w.reachHead() {
+				break
+			}
+			continue
+		}
+		p, r := w.find(m.Offset)
+		if p.leaving {
+			w.state.Settle(m.Offset) // it stays a head of its partition
+			continue
+		}
+		if deliveries == nil {
+			deliveries = make([]consumer.Delivery[delivery], 0, min(q.Room, 64))
+		}
+		number := w.state.Grant(clock, &q.Request)
+		r.lease, r.canceled = group.LeaseID{Offset: m.Offset, Request: q.Number}, false
+		deliveries = append(deliveries, consumer.Delivery[delivery]{Message: delivery{r, number}, Offset: m.Offset, Number: number, Waits: m.Waits})
+	}
+	return deliveries
+}
+
+// reachHead reaches records until one may run, and reports whether there was one.
+func (w *window) reachHead() bool {
+	for range w.order {
+		w.turn = (w.turn + 1) % len(w.order)
+		p := w.order[w.turn]
+		var head *record
+		for head == nil && p.canReach() {
+			head = p.reach()
+		}
+		w.updatePause(p)
+		if head != nil {
+			w.admit(head)
+			return true
+		}
+	}
+	return false
+}

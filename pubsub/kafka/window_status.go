@@ -1,0 +1,111 @@
+package kafka
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/parley-go/parley/pubsub"
+)
+
+// stuckAfter is how long something must make no progress before it counts as a problem.
+const stuckAfter = 5 * time.Second
+
+// status describes the assigned partitions.
+func (w *window) status() pubsub.Status {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := time.Now()
+	leases := w.state.Status(w.clock(now))
+	s := pubsub.Status{
+		Leased: leases.Leased, Retrying: leases.Retrying, LastError: leases.LastError,
+		DeadLetters: w.storedLetters, Dropped: w.droppedByPartitions,
+	}
+	unsettled := 0
+	for _, p := range w.order {
+		s.Dropped += p.dropped
+		s.WindowFull = s.WindowFull || isStopped(p, now) || p.canReach() && !w.state.HasRoom(w.Window)
+		unsettled += len(p.heads) + int(max(p.logEnd-max(p.next, 0), 0))
+		for _, r := range p.heads {
+			noteOldest(&s, r)
+		}
+		if len(p.fetched) > 0 {
+			noteOldest(&s, p.fetched[0])
+		}
+		for _, q := range p.keys {
+			unsettled += w.noteKey(&s, q)
+		}
+	}
+	s.Waiting = unsettled - s.Leased - s.Retrying
+	return s
+}
+
+func noteOldest(s *pubsub.Status, r *record) {
+	id := pubsub.Offset(r.id())
+	if s.Oldest == 0 || cmp.Or(r.time.Compare(s.OldestTime), cmp.Compare(id, s.Oldest)) < 0 {
+		s.Oldest, s.OldestTime = id, r.time
+	}
+}
+
+// noteKey adds a key to a status, and returns how many records wait behind its head.
+func (w *window) noteKey(s *pubsub.Status, q *keyQueue) int {
+	behind := len(q.records) - 1
+	if behind <= 0 {
+		return 0
+	}
+	if head := q.records[0]; head.hasFailed && !w.state.IsLeased(head.id()) {
+		s.BlockedKeys++
+	}
+	if behind > s.HotKeyWaiting || behind == s.HotKeyWaiting && q.key < s.HotKey {
+		s.HotKey, s.HotKeyWaiting = q.key, behind
+	}
+	return behind
+}
+
+// isStopped reports whether a partition is full and settles nothing. A busy one is often full.
+func isStopped(p *partition, now time.Time) bool {
+	return len(p.fetched) > 0 && p.isFull() && now.Sub(p.movedAt) >= stuckAfter
+}
+
+// stoppedPartitions returns an error that names the first stopped partition and its limit, or nil.
+func (w *window) stoppedPartitions() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	now := time.Now()
+	var stopped []*partition
+	for _, p := range w.order {
+		if isStopped(p, now) {
+			stopped = append(stopped, p)
+		}
+	}
+	if len(stopped) == 0 {
+		return nil
+	}
+	p := stopped[0]
+	limit := "Kafka uses its offsets again while earlier records are unsettled"
+	switch {
+	case len(p.heads) >= maxHeads:
+		limit = fmt.Sprintf("it has the limit of %d unfinished keys", maxHeads)
+	case p.bytes >= maxUnsettledBytes:
+		limit = fmt.Sprintf("it has the limit of %d MiB of unsettled records", maxUnsettledBytes>>20)
+	}
+	text := fmt.Sprintf("partition %d has stopped, because %s", p.id, limit)
+	if len(stopped) > 1 {
+		text += fmt.Sprintf(" (%d partitions have stopped)", len(stopped))
+	}
+	if cause := w.state.Status(w.clock(now)).LastError; cause != "" {
+		text += "; the last error was: " + cause
+	}
+	return errors.New(text)
+}
+
+// stuckLetters returns an error if a dead letter has waited long for Kafka, and otherwise nil.
+func (w *window) stuckLetters() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.letters) == 0 || time.Since(w.letters[0].since) < stuckAfter {
+		return nil
+	}
+	return fmt.Errorf("dead letters and their keys wait, because topic %s does not acknowledge them", DeadLetterTopic(w.topic, w.Name))
+}
