@@ -111,8 +111,8 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 	start := func() *process { return c.start(group, l.handle, opts...) }
 	processes := []*process{start(), start(), start()}
 	producer := c.client()
-	produced, events := 0, 0
-	for ; events < 12; events++ {
+	produced := 0
+	for range 12 {
 		for range min(10, (churnRecords-produced)/10) {
 			require.NoError(t, producer.ProduceSync(t.Context(), numbered(produced, 10, l.keys)...).FirstErr())
 			produced += 10
@@ -137,21 +137,51 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 			c.ShufflePartitionLeaders()
 		}
 	}
-	unsettled := func(p *process) bool { return p.Status().Unsettled() > 0 }
-	for deadline := time.Now().Add(10 * time.Minute); l.count() < churnRecords || slices.ContainsFunc(processes, unsettled); time.Sleep(time.Second) {
-		if time.Now().After(deadline) {
-			for _, p := range processes {
-				t.Logf("%+v, %v\n%s", p.Status(), p.Err(), p.logged())
-			}
-			t.Fatalf("the group is stuck after %d records", l.count())
-		}
-	}
+	awaitEnd(t, c, l, processes)
 	settle()
 	for _, p := range processes {
 		require.ErrorIs(t, p.stop(), context.Canceled)
 	}
 	checkLetters(t, c.readAll(deadTopic))
 	t.Logf("%d keys, %d repeats, %d commits", l.keys, l.repeats, c.commits.Load())
+}
+
+// awaitEnd waits until all records are done, and no process has an unsettled one.
+func awaitEnd(t *testing.T, c *cluster, l *ledger, processes []*process) {
+	isBusy := func(p *process) bool { return p.Status().Unsettled() > 0 || p.Err() != nil }
+	deadline, stableAt := time.Now().Add(20*time.Minute), time.Now()
+	for l.count() < churnRecords || slices.ContainsFunc(processes, isBusy) {
+		if time.Now().After(deadline) {
+			for _, p := range processes {
+				t.Logf("%+v, %v\n%s", p.Status(), p.Err(), p.logged())
+			}
+			t.Fatalf("the group is stuck after %d records", l.count())
+		}
+		if c.GroupInfo(groupName).State != "PreparingRebalance" {
+			stableAt = time.Now()
+		}
+		if time.Since(stableAt) > 2*rebalanceLimit {
+			t.Log("kfake has not ended a rebalance")
+			letRebalanceTimeOut(processes)
+			stableAt = time.Now()
+		}
+		time.Sleep(time.Second)
+	}
+}
+
+// rebalanceLimit is more than the rebalance timeout of the processes.
+const rebalanceLimit = 70 * time.Second
+
+// letRebalanceTimeOut works around kfake. It can miscount the joins after a connection has broken
+// during a sync, and unlike Kafka it restarts the timeout of a rebalance at each repeated join.
+func letRebalanceTimeOut(processes []*process) {
+	for _, p := range processes {
+		p.cut.Store(true)
+	}
+	time.Sleep(rebalanceLimit)
+	for _, p := range processes {
+		p.cut.Store(false)
+	}
 }
 
 func checkLetters(t *testing.T, letters []*kgo.Record) {

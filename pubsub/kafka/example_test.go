@@ -54,6 +54,11 @@ func ExampleConsume_production() {
 
 func ExampleMonitor() {
 	var monitor kafka.Monitor
+	go func() {
+		err := kafka.Consume(context.Background(), "orders", pubsub.Group{Name: "billing"}, charge,
+			kgo.SeedBrokers("kafka-1:9092"), monitor.Option())
+		log.Print(err)
+	}()
 	http.HandleFunc("/billing", func(w http.ResponseWriter, _ *http.Request) {
 		if err := monitor.Err(); err != nil {
 			http.Error(w, err.Error(), http.StatusServiceUnavailable)
@@ -61,9 +66,6 @@ func ExampleMonitor() {
 		}
 		fmt.Fprintln(w, monitor.Status().Unsettled(), "records behind")
 	})
-	err := kafka.Consume(context.Background(), "orders", pubsub.Group{Name: "billing"}, charge,
-		kgo.SeedBrokers("kafka-1:9092"), monitor.Option())
-	log.Print(err)
 }
 
 func charge(context.Context, pubsub.Message) error { return nil }
