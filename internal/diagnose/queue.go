@@ -24,6 +24,15 @@ func Topics(topics []pubsub.Topic, err error) (problems []Problem) {
 	return problems
 }
 
+// Consumer is like Group for a consumer that reports on itself. held says what holds it up, or is nil.
+func Consumer(topic, group string, s pubsub.Status, held error) []Problem {
+	if held == nil {
+		return Group(topic, group, s, nil)
+	}
+	stopped := Problem{Kind: QueueStopped, Text: fmt.Sprintf("a consumer in group %s of %s is held up", group, topic), Details: held.Error()}
+	return append([]Problem{stopped}, Group(topic, group, pubsub.Status{DeadLetters: s.DeadLetters}, nil)...)
+}
+
 // Group returns the problems of a group of consumers. s and err are the results of Broker.Status.
 func Group(topic, group string, s pubsub.Status, err error) (problems []Problem) {
 	subject := fmt.Sprintf("group %s of %s", group, topic)

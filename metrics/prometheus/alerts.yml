@@ -166,7 +166,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Group {{ $labels.group }} of {{ $labels.topic }} has stopped at the limit of dead letters."
+          summary: "Group {{ $labels.group }} of {{ $labels.topic }} has stopped at the limit of dead letters, or its consumer of Kafka is held up."
           runbook_url: https://github.com/parley-go/parley/blob/main/docs/queues.md#dead-letters
 
       - alert: ParleyQueueBehind

@@ -65,6 +65,24 @@ func (g Groups) write(m sink) {
 	}
 }
 
+// A consumerMonitor is a Monitor of package pubsub/kafka, on which this module does not depend.
+type consumerMonitor interface {
+	Subscription() (topic, group string)
+	Status() pubsub.Status
+	Err() error
+}
+
+func writeConsumer(m sink, monitor consumerMonitor) {
+	topic, group := monitor.Subscription()
+	if topic == "" { // Consume has not begun
+		return
+	}
+	m = m.with("topic", topic).with("group", group)
+	status := monitor.Status()
+	m.problems(diagnose.Consumer(topic, group, status, monitor.Err()))
+	writeGroup(m, status)
+}
+
 func writeGroup(m sink, s pubsub.Status) {
 	for state, count := range map[string]int{"waiting": s.Waiting, "leased": s.Leased, "retrying": s.Retrying} {
 		m.with("state", state).gauge("pubsub_group_lag_messages", "Messages that the group has not settled.", float64(count))

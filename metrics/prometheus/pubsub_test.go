@@ -53,6 +53,31 @@ func TestLagOfConsumers(t *testing.T) {
 	})
 }
 
+// fixedMonitor has the methods of a kafka.Monitor.
+type fixedMonitor struct {
+	topic string
+	held  error
+}
+
+func (m *fixedMonitor) Subscription() (topic, group string) { return m.topic, "billing" }
+func (m *fixedMonitor) Status() pubsub.Status               { return pubsub.Status{Waiting: 9, Consumers: 1} }
+func (m *fixedMonitor) Err() error                          { return m.held }
+
+func TestAConsumerThatIsHeldUpShowsItsLagAndAProblem(t *testing.T) {
+	c, monitor := metrics.New(), &fixedMonitor{}
+	require.NoError(t, c.Add("shop", monitor))
+	require.NotContains(t, text(t, c), "billing")
+
+	const lag = `parley_pubsub_group_lag_messages{group="billing",name="shop",state="waiting",topic="orders"} 9`
+	monitor.topic = "orders"
+	require.Contains(t, text(t, c), lag)
+	require.NotContains(t, text(t, c), "queue_stopped")
+
+	monitor.held = errors.New("commits fail")
+	require.Contains(t, text(t, c), lag)
+	require.Contains(t, text(t, c), `parley_problem{group="billing",kind="queue_stopped",name="shop"`)
+}
+
 func TestBrokerThatHangsDoesNotStopTheScrape(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := metrics.New()

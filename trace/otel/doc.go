@@ -28,6 +28,7 @@
 //
 //	result, err := tracing.Proposals("orders", raftNode).Propose(ctx, command)
 //	broker := tracing.Broker(log) // for producers and for consumers
+//	charge = tracing.Handler("billing", charge) // for kafka.Consume
 //
 // # What to know
 //

@@ -114,17 +114,23 @@ func addTrace(ctx context.Context, topic string, headers []pubsub.Header) []pubs
 }
 
 func (b *broker) Consume(ctx context.Context, topic string, group pubsub.Group, handle pubsub.Handler) error {
+	return b.Broker.Consume(ctx, topic, group, Handler(group.Name, handle))
+}
+
+// Handler returns a handler that continues the trace of each message with a span. Use it for a
+// consumer that is no pubsub.Broker, such as kafka.Consume. group is the name of its group.
+func Handler(group string, handle pubsub.Handler) pubsub.Handler {
 	if handle == nil {
-		return b.Broker.Consume(ctx, topic, group, nil) // returns ErrInvalid
+		return nil // Consume returns ErrInvalid
 	}
-	return b.Broker.Consume(ctx, topic, group, func(ctx context.Context, m pubsub.Message) error {
+	return func(ctx context.Context, m pubsub.Message) error {
 		ctx = MessageContext(ctx, m)
 		if !trace.SpanContextFromContext(ctx).IsValid() {
 			return handle(ctx, m)
 		}
-		ctx, span := otel.Tracer(scope).Start(ctx, "process "+topic, trace.WithSpanKind(trace.SpanKindConsumer),
-			trace.WithAttributes(messagingAttributes("process", topic)...),
-			trace.WithAttributes(messageID(m.Offset), attribute.String("messaging.consumer.group.name", group.Name), attribute.Int("parley.pubsub.delivery", m.Delivery)))
+		ctx, span := otel.Tracer(scope).Start(ctx, "process "+m.Topic, trace.WithSpanKind(trace.SpanKindConsumer),
+			trace.WithAttributes(messagingAttributes("process", m.Topic)...),
+			trace.WithAttributes(messageID(m.Offset), attribute.String("messaging.consumer.group.name", group), attribute.Int("parley.pubsub.delivery", m.Delivery)))
 		err := errPanic
 		defer func() {
 			if cause := context.Cause(ctx); err != nil && errors.Is(cause, pubsub.ErrLeaseLost) {
@@ -135,7 +141,7 @@ func (b *broker) Consume(ctx context.Context, topic string, group pubsub.Group, 
 		}()
 		err = handle(ctx, m)
 		return err
-	})
+	}
 }
 
 func messagingAttributes(operation, topic string) []attribute.KeyValue {
