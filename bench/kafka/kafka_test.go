@@ -1,0 +1,211 @@
+// Package kafka compares pubsub/kafka with the ways in which programs use franz-go alone.
+//
+// The cluster is kfake with three brokers, in the same process and on loopback. It is not a real
+// Kafka. Like Kafka 4, it delays each commit by 5 ms. The topic has 8 partitions, and uncompressed
+// records of 1 KiB whose 1,000 keys take turns. Each run is a new group that reads the whole topic.
+// It is timed from the start of the first handler to the end of the last one.
+//
+//   - parley has 64 handlers. It keeps each key in order, and commits before a key goes on.
+//   - per-partition has a goroutine for each partition, which is how franz-go keeps keys in order.
+//   - workers passes the records of a poll loop to 64 goroutines. It keeps no order, and a crash
+//     can lose records.
+//
+// The last two mark their records, and franz-go commits the marks every 5 s.
+package kafka
+
+import (
+	"context"
+	"crypto/rand"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/kafka"
+)
+
+const (
+	topic       = "orders"
+	partitions  = 8
+	keys        = 1000
+	handlers    = 64
+	commitDelay = 5 * time.Millisecond
+)
+
+// Each handler sleeps for 1 ms, as if it called a database. The topic has 16,000 records.
+func BenchmarkSlowHandlers(b *testing.B) {
+	c := startCluster(b, 16_000)
+	run := func(name string, consume consumer) {
+		b.Run("handler=1ms/impl="+name, func(b *testing.B) {
+			total := c.measure(b, consume, time.Millisecond)
+			b.ReportMetric(total.records/total.elapsed.Seconds(), "records/s")
+		})
+	}
+	run("parley", consumeWithParley)
+	run("per-partition", consumePerPartition)
+}
+
+// The handlers do nothing, so this is the price of order and safe commits. The processor time
+// includes that of kfake. The topic has 100,000 records.
+func BenchmarkEmptyHandlers(b *testing.B) {
+	c := startCluster(b, 100_000)
+	run := func(name string, consume consumer) {
+		b.Run("handler=empty/impl="+name, func(b *testing.B) {
+			total := c.measure(b, consume, 0)
+			b.ReportMetric(total.processor.Seconds()*1e6/total.records, "cpu-µs/record")
+			b.ReportMetric(1000*total.commits/total.records, "commits/1000-records")
+		})
+	}
+	run("parley", consumeWithParley)
+	run("workers", consumeWithWorkers)
+}
+
+type cluster struct {
+	*kfake.Cluster
+	brokers kgo.Opt
+	records int64
+	commits atomic.Int64
+}
+
+func startCluster(b *testing.B, records int) *cluster {
+	if testing.Short() {
+		records = keys
+	}
+	c := &cluster{Cluster: kfake.MustCluster(kfake.SeedTopics(partitions, topic)), records: int64(records)}
+	b.Cleanup(c.Close)
+	c.brokers = kgo.SeedBrokers(c.ListenAddrs()...)
+	c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		c.commits.Add(1)
+		c.SleepControl(func() { time.Sleep(commitDelay) })
+		return nil, nil, false
+	})
+	producer, err := kgo.NewClient(c.brokers, kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	require.NoError(b, err)
+	defer producer.Close()
+	value, all := make([]byte, 1024), make([]*kgo.Record, records)
+	for i := range all {
+		all[i] = kgo.KeySliceRecord([]byte(strconv.Itoa(i%keys)), value)
+	}
+	require.NoError(b, producer.ProduceSync(b.Context(), all...).FirstErr())
+	return c
+}
+
+// A consumer calls handle for each record until ctx ends.
+type consumer func(ctx context.Context, brokers kgo.Opt, group string, handle func()) error
+
+type totals struct {
+	records, commits   float64
+	elapsed, processor time.Duration
+}
+
+// measure counts processor time and commits for the whole life of a consumer, because its fetches
+// begin before its handlers.
+func (c *cluster) measure(b *testing.B, consume consumer, work time.Duration) (total totals) {
+	for b.Loop() {
+		group := rand.Text()
+		require.NoError(b, c.CreateTopic(kafka.DeadLetterTopic(topic, group), 1, nil))
+		ctx, stop := context.WithTimeout(b.Context(), time.Minute)
+		var first sync.Once
+		var began time.Time
+		var handled atomic.Int64
+		c.commits.Store(0)
+		before := processorTime(b)
+		err := consume(ctx, c.brokers, group, func() {
+			first.Do(func() { began = time.Now() })
+			time.Sleep(work)
+			if handled.Add(1) == c.records {
+				total.elapsed += time.Since(began)
+				stop()
+			}
+		})
+		total.processor += processorTime(b) - before
+		stop()
+		require.ErrorIs(b, err, context.Canceled)
+		require.Equal(b, c.records, handled.Load())
+		total.records += float64(c.records)
+		total.commits += float64(c.commits.Load())
+	}
+	b.ReportMetric(0, "ns/op")
+	return total
+}
+
+func processorTime(b *testing.B) time.Duration {
+	var usage syscall.Rusage
+	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
+	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
+}
+
+func consumeWithParley(ctx context.Context, brokers kgo.Opt, group string, handle func()) error {
+	return kafka.Consume(ctx, topic, pubsub.Group{Name: group, Concurrent: handlers}, func(context.Context, pubsub.Message) error {
+		handle()
+		return nil
+	}, brokers)
+}
+
+func newPlainClient(brokers kgo.Opt, group string) (*kgo.Client, error) {
+	return kgo.NewClient(brokers, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.AutoCommitMarks())
+}
+
+func consumePerPartition(ctx context.Context, brokers kgo.Opt, group string, handle func()) error {
+	client, err := newPlainClient(brokers, group)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	var running sync.WaitGroup
+	defer running.Wait()
+	var queues [partitions]chan []*kgo.Record
+	for i := range queues {
+		queues[i] = make(chan []*kgo.Record, 64) // so that no partition waits for another
+		defer close(queues[i])
+		running.Go(func() {
+			for records := range queues[i] {
+				for range records {
+					handle()
+				}
+				client.MarkCommitRecords(records...)
+			}
+		})
+	}
+	for ctx.Err() == nil {
+		client.PollFetches(ctx).EachPartition(func(p kgo.FetchTopicPartition) {
+			if len(p.Records) > 0 {
+				queues[p.Partition] <- p.Records
+			}
+		})
+	}
+	return ctx.Err()
+}
+
+func consumeWithWorkers(ctx context.Context, brokers kgo.Opt, group string, handle func()) error {
+	client, err := newPlainClient(brokers, group)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	var running sync.WaitGroup
+	defer running.Wait()
+	queue := make(chan *kgo.Record)
+	defer close(queue)
+	for range handlers {
+		running.Go(func() {
+			for r := range queue {
+				handle()
+				client.MarkCommitRecords(r)
+			}
+		})
+	}
+	for ctx.Err() == nil {
+		client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { queue <- r })
+	}
+	return ctx.Err()
+}
