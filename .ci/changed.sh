@@ -92,6 +92,7 @@ test_affected() { in_affected ". ./examples" go test -count=1; }
 race_affected() {
 	need gcc gcc libc6-dev
 	if grep -q '/redis ' "$work/affected"; then need redis-server redis-server; fi
+	if grep -q '/kafka ' "$work/affected"; then need kcat kcat; fi
 	if grep -q '/prometheus ' "$work/affected"; then need_promtool; fi
 	except="^[.]\$|$sequential" SIM_SEED=1001 with_more_memory in_affected . go test -count=1 -race
 	only='^[.]/(crdt|ring|vclock)$' in_affected . go test -count=1 -race -run 'Concurrent|During'
