@@ -28,6 +28,7 @@
 //
 // The last three are a [Broker], so code that takes that interface works with each. They are
 // also an [Admin]. docs/queues.md explains how to operate them.
+// Package pubsub/kafka runs the same [Handler] on the topics of an existing Kafka.
 //
 // # Groups
 //
