@@ -29,11 +29,13 @@ type window struct {
 	order      []*partition // they take turns
 	turn       int
 
-	memberID     string          // under which the partitions were assigned
-	confirmed    time.Time       // when the latest successful commit was sent
-	committedAll time.Time       // when the latest commit of all partitions was sent
-	canceled     []group.LeaseID // the handlers have yet to learn that these have ended
-	isStarved    bool            // a handler is free, and no record may run
+	memberID  string          // under which the partitions were assigned
+	confirmed time.Time       // when the latest successful commit was sent
+	canceled  []group.LeaseID // the handlers have yet to learn that these have ended
+
+	committedAll  time.Time // when the latest commit of all partitions was sent
+	earlyCommitAt time.Time // until then, heads get an urgent commit only if isStarved
+	isStarved     bool      // a handler is free, and no record may run
 
 	letters             []letter // not stored yet
 	storedLetters       int

@@ -20,8 +20,9 @@ type commitPart struct {
 	held       int
 }
 
-// isCommitUrgent reports whether anything waits for a commit. For heads, that is when the handlers
-// will soon need them, because committing earlier would only make more commits.
+// isCommitUrgent reports whether anything waits for a commit. For heads, that is when a handler has
+// no work, or when half of the work is done. If that has taken less time than a commit, the other
+// half is about to be done too, and one commit serves both.
 func (w *window) isCommitUrgent(now time.Time) bool {
 	held := 0
 	for _, p := range w.order {
@@ -32,7 +33,8 @@ func (w *window) isCommitUrgent(now time.Time) bool {
 			held += p.heldHeads
 		}
 	}
-	return held > 0 && (w.isStarved || held >= w.state.Len())
+	isHalfDone := held >= w.state.Len() && !now.Before(w.earlyCommitAt)
+	return held > 0 && (w.isStarved || isHalfDone)
 }
 
 // nextCommit returns the checkpoints that have changed. Often enough to keep the membership
@@ -78,6 +80,7 @@ func (w *window) commitSucceeded(c commit) {
 		}
 	}
 	w.isStarved = false // the exchange checks again
+	w.earlyCommitAt = time.Now().Add(time.Since(c.sent))
 	w.changed.Announce()
 	wait.Wake(w.wakeExchange)
 }
