@@ -70,6 +70,18 @@ func TestOnePartitionKeepsAllHandlersBusy(t *testing.T) {
 	}
 }
 
+func TestWindowLimitsTheRecordsThatAreRetrying(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 20, 20)...)
+		p := c.start(pubsub.Group{Window: 5, Backoff: retry.Constant(time.Hour)}, func(context.Context, pubsub.Message) error {
+			return errors.New("down")
+		})
+		settle()
+		s := p.Status()
+		require.Equal(t, []any{5, 15, true}, []any{s.Retrying, s.Waiting, s.WindowFull})
+	})
+}
+
 func TestHandlersDoNotWaitForCommitsOfOtherKeys(t *testing.T) {
 	inCluster(t, 8, func(t *testing.T, c *cluster) {
 		const n, concurrent, work = 10_000, 64, time.Millisecond

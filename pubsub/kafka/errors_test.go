@@ -168,6 +168,22 @@ func TestConsumeWaitsForUnreachableBrokers(t *testing.T) {
 	})
 }
 
+func TestAPartitionWithoutALeaderIsAProblem(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
+		p := c.start(pubsub.Group{}, nil)
+		settle()
+		require.NoError(t, p.Err())
+		fault := c.Fault(kfake.Fault{
+			Keys: []kmsg.Key{kmsg.Metadata, kmsg.Fetch, kmsg.ListOffsets}, Topic: topic, Partitions: []int32{1}, Err: kerr.LeaderNotAvailable, Count: -1,
+		})
+		time.Sleep(3 * logEndInterval)
+		require.ErrorIs(t, p.Err(), kerr.LeaderNotAvailable)
+		fault.Remove()
+		time.Sleep(3 * logEndInterval)
+		require.NoError(t, p.Err())
+	})
+}
+
 // The rights are those that docs/kafka.md lists.
 func TestTheDocumentedRightsAreNeededAndEnough(t *testing.T) {
 	allow := func(kind kmsg.ACLResourceType, name string, operation kmsg.ACLOperation) kfake.ACL {

@@ -56,7 +56,7 @@ func runMember(ctx context.Context, s settings) error {
 	err = m.awaitTopics()
 	if err == nil {
 		m.client.AddConsumeTopics(m.topic) // joins the group
-		for _, loop := range []func(context.Context){m.fetchLoop, m.commitLoop, m.letterLoop, m.watchLoop} {
+		for _, loop := range []func(context.Context){m.fetchLoop, m.commitLoop, m.letterLoop, m.logEndLoop, m.watchLoop} {
 			loops.Go(func() { loop(clientCtx) })
 		}
 		err = m.runHandlers()

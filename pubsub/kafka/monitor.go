@@ -39,10 +39,10 @@ func (m *Monitor) Subscription() (topic, group string) {
 
 // Status describes the partitions that this consumer has at present. It does not ask Kafka.
 //
-// Waiting counts offsets up to the end of the latest fetch, so it is too low for a partition that
-// has stopped. Oldest is the unsettled record with the earliest time. DeadLetters and Dropped count
-// from when the consumer's client has started. Consumers is 1 while it is a member of the group.
-// WindowFull is also true if a partition has stopped.
+// Waiting counts offsets, so it includes gaps, and it can be 10 s old. Oldest is the fetched and
+// unsettled record with the earliest time. DeadLetters and Dropped count from when the consumer's
+// client has started. Consumers is 1 while it is a member of the group. WindowFull is also true if
+// a partition has stopped.
 func (m *Monitor) Status() pubsub.Status {
 	window, problems := m.parts()
 	if window == nil {

@@ -26,7 +26,7 @@ type partition struct {
 	fetched      []*record // not reached yet
 	fetchedBytes int
 	fetchedAt    time.Time
-	logEnd       int64 // as of the latest fetch
+	logEnd       int64 // as far as it is known
 
 	next      int64 // the offset after the last reached record, or noOffset
 	heads     map[int64]*record
@@ -198,6 +198,14 @@ func (p *partition) release(held int) (heads []*record) {
 	p.held = slices.Delete(p.held, 0, held)
 	p.heldHeads -= len(heads)
 	return heads
+}
+
+// unreached returns how many offsets the partition has after the last reached record.
+func (p *partition) unreached() int {
+	if p.next == noOffset {
+		return 0
+	}
+	return int(max(p.logEnd-p.next, 0))
 }
 
 // needsCommit reports whether a commit would store anything new.

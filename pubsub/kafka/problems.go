@@ -21,9 +21,10 @@ var (
 	topicsProblem    = subject{rank: 1}
 	groupProblem     = subject{rank: 2}
 	commitProblem    = subject{rank: 3}
-	lettersProblem   = subject{rank: 5}
-	lettersStuck     = subject{rank: 6}
-	partitionStopped = subject{rank: 7}
+	leaderProblem    = subject{rank: 5}
+	lettersProblem   = subject{rank: 6}
+	lettersStuck     = subject{rank: 7}
+	partitionStopped = subject{rank: 8}
 )
 
 func brokerProblem(id int32) subject { return subject{rank: 0, id: id} }

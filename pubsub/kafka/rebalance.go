@@ -35,7 +35,7 @@ func (m *member) onJoined(_ context.Context, client *kgo.Client, _ map[string][]
 }
 
 // onOffsetsFetched gets the commits of the new partitions. After an error, the client joins again.
-func (m *member) onOffsetsFetched(ctx context.Context, client *kgo.Client, response *kmsg.OffsetFetchResponse) error {
+func (m *member) onOffsetsFetched(ctx context.Context, _ *kgo.Client, response *kmsg.OffsetFetchResponse) error {
 	if m.stopping.Err() != nil {
 		return nil
 	}
@@ -52,7 +52,7 @@ func (m *member) onOffsetsFetched(ctx context.Context, client *kgo.Client, respo
 			}
 		}
 	}
-	starts, err := m.findStarts(ctx, client, fresh)
+	starts, err := m.findStarts(ctx, fresh)
 	for id, offset := range starts {
 		m.window.assign(id, checkpoint{end: offset})
 	}
@@ -70,50 +70,6 @@ func (m *member) checkpointOf(p kmsg.OffsetFetchResponseTopicPartition) checkpoi
 			"reason", err, "partition", p.Partition, "offset", p.Offset)
 	}
 	return c
-}
-
-// findStarts returns where partitions without a commit begin. A Since becomes an offset at once, so
-// that the first commit stores it. Otherwise a restart with a later Since would skip records.
-func (m *member) findStarts(ctx context.Context, client *kgo.Client, ids []int32) (map[int32]int64, error) {
-	starts := map[int32]int64{}
-	for _, id := range ids {
-		starts[id] = noOffset
-	}
-	since, ok := m.Start.(pubsub.Since)
-	if !ok || len(ids) == 0 {
-		return starts, nil
-	}
-	const logEnd = -1 // counts if no record is late enough; asked first, so that no record falls between
-	for _, timestamp := range []int64{logEnd, max(time.Time(since).UnixMilli(), 0)} {
-		response, err := listOffsetsRequest(m.topic, ids, timestamp).RequestWith(ctx, client)
-		if err != nil {
-			return nil, fmt.Errorf("looking up Group.Start: %w", err)
-		}
-		for _, t := range response.Topics {
-			for _, p := range t.Partitions {
-				if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-					return nil, fmt.Errorf("looking up Group.Start in partition %d: %w", p.Partition, err)
-				}
-				if p.Offset >= 0 {
-					starts[p.Partition] = p.Offset
-				}
-			}
-		}
-	}
-	return starts, nil
-}
-
-func listOffsetsRequest(topic string, ids []int32, timestamp int64) *kmsg.ListOffsetsRequest {
-	t := kmsg.ListOffsetsRequestTopic{Topic: topic}
-	for _, id := range ids {
-		p := kmsg.NewListOffsetsRequestTopicPartition()
-		p.Partition, p.Timestamp = id, timestamp
-		t.Partitions = append(t.Partitions, p)
-	}
-	request := kmsg.NewPtrListOffsetsRequest()
-	request.IsolationLevel = 1 // read_committed
-	request.Topics = []kmsg.ListOffsetsRequestTopic{t}
-	return request
 }
 
 // adjustOffsets makes the client read from where onOffsetsFetched has placed the partitions.

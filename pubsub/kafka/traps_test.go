@@ -57,25 +57,30 @@ func TestRecordsBehindAHeadThatCompactionDeletesAreDelivered(t *testing.T) {
 }
 
 func TestAHeadThatIsSettledBeforeTheRestOfItsKeyIsReadLosesNothing(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		for _, r := range numbered(0, 6, 5) { // a batch for each
-			c.produce(r)
-		}
-		c.leaveUnsettled(func(n int) bool { return n == 0 })
-		failFetches := c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Err: kerr.LeaderNotAvailable, Count: -1, When: func(r kmsg.Request) bool {
-			topics := r.(*kmsg.FetchRequest).Topics
-			return len(topics) == 0 || topics[0].Partitions[0].FetchOffset > 0
-		}})
-		second := c.start(pubsub.Group{}, nil, kgo.FetchMaxPartitionBytes(1), kgo.DisableFetchSessions())
-		settle()
-		require.Equal(t, []int{0}, second.numbers())
-		require.ErrorIs(t, second.stop(), context.Canceled)
+	for givesUp, rest := range map[bool][]int{false: {0, 5}, true: {1, 2, 3, 4, 5}} {
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			for _, r := range numbered(0, 6, 5) { // a batch for each
+				c.produce(r)
+			}
+			c.leaveUnsettled(func(n int) bool { return n == 0 })
+			failFetches := c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Err: kerr.LeaderNotAvailable, Count: -1, When: func(r kmsg.Request) bool {
+				topics := r.(*kmsg.FetchRequest).Topics
+				return len(topics) == 0 || topics[0].Partitions[0].FetchOffset > 0
+			}})
+			second := c.start(pubsub.Group{}, nil, kgo.FetchMaxPartitionBytes(1), kgo.DisableFetchSessions())
+			settle()
+			require.Equal(t, []int{0}, second.numbers())
+			if givesUp {
+				time.Sleep(replayPatience)
+			}
+			require.ErrorIs(t, second.stop(), context.Canceled)
 
-		failFetches.Remove()
-		third := c.start(pubsub.Group{}, nil)
-		settle()
-		require.Equal(t, []int{0, 5}, third.numbers())
-	})
+			failFetches.Remove()
+			third := c.start(pubsub.Group{}, nil)
+			settle()
+			require.Equal(t, rest, third.numbers())
+		})
+	}
 }
 
 func TestMetadataThatCannotBeTrustedSkipsNoRecord(t *testing.T) {
@@ -177,12 +182,15 @@ func TestAPausedPartitionResumesWhenItComesBack(t *testing.T) {
 		first := c.start(pubsub.Group{}, untilReopening)
 		settle()
 		require.ErrorContains(t, first.Err(), "2 partitions have stopped")
+		c.produce(numbered(n, 10, n+10)...) // no fetch sees them
+		time.Sleep(logEndInterval + time.Second)
+		require.Equal(t, n+10, first.Status().Unsettled())
 		second := c.start(pubsub.Group{}, untilReopening)
 		settle()
 		require.Equal(t, maxHeads, second.Status().Retrying)
 		require.ErrorIs(t, second.stop(), context.Canceled)
 		time.Sleep(time.Minute)
-		require.Equal(t, numbers(0, n), first.sortedNumbers())
+		require.Equal(t, numbers(0, n+10), first.sortedNumbers())
 	})
 }
 

@@ -114,6 +114,15 @@ func (w *window) add(id int32, records []*record, logEnd int64) {
 	wait.Wake(w.wakeExchange)
 }
 
+// setLogEnds takes the ends of some partitions, which may be older than those of the latest fetch.
+func (w *window) setLogEnds(ends map[int32]int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, p := range w.order {
+		p.logEnd = max(p.logEnd, ends[p.id])
+	}
+}
+
 func (w *window) updatePause(p *partition) {
 	if pause := p.shouldPause(); pause != p.paused {
 		p.paused = pause

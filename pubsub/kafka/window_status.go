@@ -26,7 +26,7 @@ func (w *window) status() pubsub.Status {
 	for _, p := range w.order {
 		s.Dropped += p.dropped
 		s.WindowFull = s.WindowFull || isStopped(p, now) || p.canReach() && !w.state.HasRoom(w.Window)
-		unsettled += len(p.heads) + int(max(p.logEnd-max(p.next, 0), 0))
+		unsettled += len(p.heads) + p.unreached()
 		for _, r := range p.heads {
 			noteOldest(&s, r)
 		}

@@ -1,0 +1,96 @@
+package kafka
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/pubsub"
+)
+
+// logEndInterval is the time between two questions for the ends of the partitions.
+const logEndInterval = 10 * time.Second
+
+// The values of a ListOffsets request.
+const (
+	atLogEnd = -1 // in place of a timestamp
+
+	readUncommitted = 0
+	readCommitted   = 1
+)
+
+// logEndLoop asks the leaders where their partitions end. Fetches cannot tell, because they pause
+// while a partition is stopped, and because the client hides that a partition has no leader.
+func (m *member) logEndLoop(ctx context.Context) {
+	for wait.Slept(ctx, logEndInterval) {
+		requestCtx, cancel := context.WithTimeout(ctx, logEndInterval)
+		ends, err := m.listOffsets(requestCtx, m.window.partitionIDs(), atLogEnd, readUncommitted)
+		cancel()
+		if ctx.Err() != nil {
+			return
+		}
+		m.window.setLogEnds(ends)
+		m.report(leaderProblem, err)
+	}
+}
+
+// findStarts returns where partitions without a commit begin. A Since becomes an offset at once, so
+// that the first commit stores it. Otherwise a restart with a later Since would skip records.
+func (m *member) findStarts(ctx context.Context, ids []int32) (map[int32]int64, error) {
+	starts := map[int32]int64{}
+	for _, id := range ids {
+		starts[id] = noOffset
+	}
+	since, ok := m.Start.(pubsub.Since)
+	if !ok {
+		return starts, nil
+	}
+	// The end counts if no record is late enough. It comes first, so that no record falls between.
+	for _, timestamp := range []int64{atLogEnd, max(time.Time(since).UnixMilli(), 0)} {
+		offsets, err := m.listOffsets(ctx, ids, timestamp, readCommitted)
+		if err != nil {
+			return nil, fmt.Errorf("looking up Group.Start: %w", err)
+		}
+		maps.Copy(starts, offsets)
+	}
+	return starts, nil
+}
+
+// listOffsets returns the offsets that partitions have for a timestamp, and the error of one of
+// the partitions that have failed.
+func (m *member) listOffsets(ctx context.Context, ids []int32, timestamp int64, isolation int8) (map[int32]int64, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	topic := kmsg.ListOffsetsRequestTopic{Topic: m.topic}
+	for _, id := range ids {
+		p := kmsg.NewListOffsetsRequestTopicPartition()
+		p.Partition, p.Timestamp = id, timestamp
+		topic.Partitions = append(topic.Partitions, p)
+	}
+	request := kmsg.NewPtrListOffsetsRequest()
+	request.IsolationLevel, request.Topics = isolation, []kmsg.ListOffsetsRequestTopic{topic}
+	response, err := request.RequestWith(ctx, m.client)
+	if err != nil {
+		err = fmt.Errorf("a leader of topic %s does not answer: %w", m.topic, err)
+	}
+	if response == nil {
+		return nil, err
+	}
+	offsets := map[int32]int64{}
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if p.ErrorCode != 0 {
+				err = fmt.Errorf("cannot read partition %d of topic %s: %w", p.Partition, m.topic, kerr.ErrorForCode(p.ErrorCode))
+			} else if p.Offset >= 0 {
+				offsets[p.Partition] = p.Offset
+			}
+		}
+	}
+	return offsets, err
+}
