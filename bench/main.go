@@ -41,9 +41,12 @@ func main() {
 		folders = benchFolders()
 	}
 	var err error
-	if *out == "" {
+	switch {
+	case *onlyHeadlines && (*out == "" || len(folders) > 0):
+		err = errors.New("-headlines needs -o, and takes no folders")
+	case *out == "":
 		err = printSections(folders, p)
-	} else {
+	default:
 		err = updatePage(*out, folders, p)
 	}
 	if err != nil {
@@ -121,6 +124,9 @@ func measureSection(folder string, p plan) (string, error) {
 	var section strings.Builder
 	fmt.Fprintf(&section, "%s\n%s", m.section, origin())
 	fmt.Fprintf(&section, " Each value is the median of %d runs with `-benchtime %s`.\n", p.count, p.benchtime)
+	if p.bench != "." {
+		fmt.Fprintf(&section, "\nThe run included only the benchmarks that match `%s`.\n", p.bench)
+	}
 	if len(modules) > 0 {
 		fmt.Fprintf(&section, "\nVersions: %s.\n", strings.Join(modules, ", "))
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -19,19 +20,29 @@ type result struct {
 	values             map[string][]float64
 }
 
-var line = regexp.MustCompile(`^Benchmark(\S+?)(?:-\d+)?\s+\d+\s+(.+)$`)
+var (
+	benchmarkName  = regexp.MustCompile(`^Benchmark(\S+?)(?:-\d+)?(?:\s+|$)`)
+	valuesAndUnits = regexp.MustCompile(`^\d+((?:\s+(?:[-+\d.e]+|NaN|[-+]Inf) \S+)+)$`)
+)
 
 // parse reads the output of go test -bench. Benchmarks must be named
-// Benchmark<Name>/<param>=<value>/.../impl=<name>.
+// Benchmark<Name>/<param>=<value>/.../impl=<name>. go test prints the name before a run and the
+// values after it, so the log of a library can stand between them.
 func parse(output string) (results []result, err error) {
+	var benchmark string // the one that has begun last
 	for text := range strings.Lines(output) {
-		m := line.FindStringSubmatch(strings.TrimSpace(text))
+		text = strings.TrimSpace(text)
+		if m := benchmarkName.FindStringSubmatch(text); m != nil {
+			benchmark = m[1]
+			text = strings.TrimPrefix(text, m[0])
+		}
+		m := valuesAndUnits.FindStringSubmatch(text)
 		if m == nil {
 			continue
 		}
-		path, impl, ok := strings.Cut(m[1], "/impl=")
+		path, impl, ok := strings.Cut(benchmark, "/impl=")
 		if !ok {
-			return nil, fmt.Errorf("benchmark %s does not end in /impl=name", m[1])
+			return nil, fmt.Errorf("benchmark %s does not end in /impl=name", benchmark)
 		}
 		name, params, _ := strings.Cut(path, "/")
 		i := slices.IndexFunc(results, func(r result) bool { return r.name == name && r.params == params && r.impl == impl })
@@ -39,14 +50,17 @@ func parse(output string) (results []result, err error) {
 			i = len(results)
 			results = append(results, result{name, params, impl, map[string][]float64{}})
 		}
-		fields := strings.Fields(m[2])
+		fields := strings.Fields(m[1])
 		for k := 0; k+1 < len(fields); k += 2 {
 			v, err := strconv.ParseFloat(fields[k], 64)
 			if err != nil {
-				return nil, fmt.Errorf("benchmark %s: %w", m[1], err)
+				return nil, fmt.Errorf("benchmark %s: %w", benchmark, err)
 			}
 			results[i].values[fields[k+1]] = append(results[i].values[fields[k+1]], v)
 		}
+	}
+	if len(results) == 0 {
+		return nil, errors.New("no benchmark has run, so check the name of the folder and -bench")
 	}
 	return results, nil
 }
@@ -131,10 +145,9 @@ func bestOf(cells []float64, unit string) float64 {
 
 // lead returns how many times better ours is than the best of the others. It returns
 // nothing above 100: the implementations then do different work, and the values
-// themselves say more.
+// themselves say more. The first cell is ours.
 func lead(cells []float64, impls []string, unit string) string {
-	i := slices.Index(impls, ours)
-	if i < 0 || cells[i] < 0 || oneIsBest(unit) {
+	if oneIsBest(unit) {
 		return ""
 	}
 	var peers []float64
@@ -143,14 +156,11 @@ func lead(cells []float64, impls []string, unit string) string {
 			peers = append(peers, cells[j])
 		}
 	}
-	us, peer := cells[i], bestOf(peers, unit)
+	us, peer := cells[0], bestOf(peers, unit)
 	if moreIsBetter(unit) {
 		us, peer = peer, us
 	}
-	if us <= 0 || peer <= 0 {
-		return ""
-	}
-	if peer/us > 100 {
+	if us <= 0 || peer <= 0 || peer/us > 100 {
 		return ""
 	}
 	if peer/us >= 10 {

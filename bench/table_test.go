@@ -39,6 +39,18 @@ PASS`)
 	require.NotContains(t, got, "BareDisk", "a table needs our column")
 }
 
+func TestALogBetweenNameAndValuesLosesNoResult(t *testing.T) {
+	results, err := parse("BenchmarkPut/n=1/impl=peer-2 \t2026/01/02 10:00:00 elected\n3 nodes are up\n     100\t 57 ns/op\t 2 op/s\n")
+	require.NoError(t, err)
+	require.Equal(t, []result{{"Put", "n=1", "peer", map[string][]float64{"ns/op": {57}, "op/s": {2}}}}, results)
+}
+
+// Such a run would otherwise replace a section of the page with an empty one.
+func TestARunWithoutBenchmarksIsAnError(t *testing.T) {
+	_, err := parse("PASS\nok  \tbench/ring\t0.004s\n")
+	require.ErrorContains(t, err, "no benchmark has run")
+}
+
 func TestRoundingNeverPrintsAnExponent(t *testing.T) {
 	require.Equal(t, "1 µs", duration(999.7))
 	require.Equal(t, "1000", number(999.7))
