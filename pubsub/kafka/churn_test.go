@@ -149,21 +149,22 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 // awaitEnd waits until all records are done, and no process has an unsettled one.
 func awaitEnd(t *testing.T, c *cluster, l *ledger, processes []*process) {
 	isBusy := func(p *process) bool { return p.Status().Unsettled() > 0 || p.Err() != nil }
-	deadline, stableAt := time.Now().Add(20*time.Minute), time.Now()
+	deadline, regularAt := time.Now().Add(20*time.Minute), time.Now()
 	for l.count() < churnRecords || slices.ContainsFunc(processes, isBusy) {
 		if time.Now().After(deadline) {
 			for _, p := range processes {
 				t.Logf("%+v, %v\n%s", p.Status(), p.Err(), p.logged())
 			}
-			t.Fatalf("the group is stuck after %d records", l.count())
+			t.Fatalf("the group is stuck after %d records: %+v", l.count(), c.GroupInfo(groupName))
 		}
-		if c.GroupInfo(groupName).State != "PreparingRebalance" {
-			stableAt = time.Now()
+		info := c.GroupInfo(groupName)
+		if info.State != "PreparingRebalance" && len(info.Members) <= len(processes) {
+			regularAt = time.Now()
 		}
-		if time.Since(stableAt) > 2*rebalanceLimit {
-			t.Log("kfake has not ended a rebalance")
-			letRebalanceTimeOut(processes)
-			stableAt = time.Now()
+		if time.Since(regularAt) > 2*rebalanceLimit {
+			t.Logf("kfake is stuck in state %s with %d members", info.State, len(info.Members))
+			unstickGroup(c, processes)
+			regularAt = time.Now()
 		}
 		time.Sleep(time.Second)
 	}
@@ -172,9 +173,14 @@ func awaitEnd(t *testing.T, c *cluster, l *ledger, processes []*process) {
 // rebalanceLimit is more than the rebalance timeout of the processes.
 const rebalanceLimit = 70 * time.Second
 
-// letRebalanceTimeOut works around kfake. It can miscount the joins after a connection has broken
-// during a sync, and unlike Kafka it restarts the timeout of a rebalance at each repeated join.
-func letRebalanceTimeOut(processes []*process) {
+// unstickGroup works around two faults of kfake that broken connections bring out. kfake never ends
+// the session of a member that has missed the answer to its join. It can also miscount the joins,
+// and then restarts the timeout of the rebalance at each repeated join. A new member and a silence
+// of all members let a rebalance time out, which removes the dead ones.
+func unstickGroup(c *cluster, processes []*process) {
+	visitor := c.start(pubsub.Group{Lease: 3 * time.Second}, postponing(always), kgo.Balancers(kgo.CooperativeStickyBalancer(), kgo.RangeBalancer()))
+	time.Sleep(time.Second)
+	_ = visitor.stop()
 	for _, p := range processes {
 		p.cut.Store(true)
 	}
