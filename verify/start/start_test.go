@@ -52,6 +52,13 @@ func TestGettingStarted(t *testing.T) {
 
 	t.Run("three terminals", func(t *testing.T) { runInTerminals(t, dir, withFreePorts(t, string(page))) })
 
+	t.Run("a node says why it waits", func(t *testing.T) {
+		arguments := startLine.FindStringSubmatch(withFreePorts(t, string(page)))[1]
+		alone := open(t, dir, arguments)
+		require.Contains(t, alone.readLine(), "waiting")
+		require.Contains(t, alone.readLine(), "connection refused")
+	})
+
 	t.Run("the test finds the mistake", func(t *testing.T) {
 		const right, wrong = "n.store.Get(ctx, key)", "n.store.Get(ctx, key, quorum.Read{R: 1})"
 		require.Contains(t, string(page), wrong)
@@ -120,7 +127,7 @@ type terminal struct {
 func open(t *testing.T, dir, arguments string) *terminal {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	cmd := exec.CommandContext(ctx, filepath.Join(dir, "hello"), strings.Fields(arguments)...)
-	cmd.Dir, cmd.Stderr = dir, os.Stderr
+	cmd.Dir = dir
 	stop := func() {
 		cancel()
 		_ = cmd.Wait() // it was killed
@@ -130,6 +137,7 @@ func open(t *testing.T, dir, arguments string) *terminal {
 	require.NoError(t, err)
 	output, err := cmd.StdoutPipe()
 	require.NoError(t, err)
+	cmd.Stderr = cmd.Stdout
 	require.NoError(t, cmd.Start())
 	return &terminal{t, input, bufio.NewScanner(output), stop}
 }
@@ -141,7 +149,13 @@ func (n *terminal) readLine() string {
 
 func (n *terminal) awaitReady() {
 	require.Contains(n.t, n.readLine(), "waiting")
-	require.Contains(n.t, n.readLine(), "ready")
+	for {
+		line := n.readLine()
+		if strings.HasPrefix(line, "ready") {
+			return
+		}
+		n.t.Log(line)
+	}
 }
 
 func (n *terminal) enter(line string) (answer string) {
