@@ -1,8 +1,11 @@
 package parallel
 
 import (
+	"context"
 	"runtime"
 	"time"
+
+	"github.com/parley-go/parley/internal/wait"
 )
 
 // An Order says in which order goroutines run that become ready at the same time.
@@ -23,9 +26,12 @@ func (o Order) wait(turns int) {
 }
 
 // Yield lets the goroutines run that are ready. In a fixed order, it also waits for those that have
-// fewer turns to wait.
-func (o Order) Yield(turns int) {
-	o.wait(turns)
+// fewer turns to wait. That wait ends with ctx, so that a node closes at the same time in every run,
+// whether or not a goroutine has got this far.
+func (o Order) Yield(ctx context.Context, turns int) {
+	if o == FixedOrder {
+		_ = wait.Sleep(ctx, time.Duration(turns)) // the caller notices that ctx has ended
+	}
 	runtime.Gosched()
 }
 
