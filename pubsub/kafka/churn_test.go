@@ -102,8 +102,6 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 	}
 	l.work = time.Duration(group.Concurrent) * 40 * time.Millisecond
 	opts := []kgo.Opt{kgo.FetchMaxPartitionBytes(int32(1 + random.IntN(2000))), kgo.FetchMaxWait(2 * time.Second)}
-	// After a change of leaders, franz-go repeats a fetch without a pause until its metadata is old
-	// enough to be renewed. Without a latency, virtual time would stand still.
 	c.latency = time.Duration(5+random.IntN(20)) * time.Millisecond
 	if random.IntN(4) == 0 {
 		opts = append(opts, kgo.Balancers(kgo.RangeBalancer())) // revokes all partitions in each rebalance

@@ -39,8 +39,11 @@ type cluster struct {
 	*kfake.Cluster
 	t       *testing.T
 	network *kfake.VirtualNetwork
-	opts    []kgo.Opt     // for all clients
-	latency time.Duration // of each request of a process
+	opts    []kgo.Opt // for all clients
+
+	// latency delays each request of a process. While a partition has an error, franz-go can repeat
+	// its fetches without a pause. Without a latency, virtual time would then stand still.
+	latency time.Duration
 
 	commits, longestMetadata atomic.Int64
 	commitDelay              atomic.Int64 // once, for the next commit
@@ -51,7 +54,7 @@ type cluster struct {
 // inCluster runs a test in virtual time.
 func inCluster(t *testing.T, partitions int32, test func(*testing.T, *cluster), opts ...kfake.Opt) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, network: &kfake.VirtualNetwork{}}
+		c := &cluster{t: t, network: &kfake.VirtualNetwork{}, latency: time.Millisecond}
 		c.Cluster = kfake.MustCluster(append([]kfake.Opt{
 			kfake.ListenFn(c.network.Listen), kfake.Ports(19092, 19093, 19094), kfake.SleepOutOfOrder(),
 			kfake.SeedTopics(partitions, topic), kfake.SeedTopics(1, deadTopic),

@@ -34,7 +34,7 @@ func TestMemoryIsBoundedForEachPartition(t *testing.T) {
 			for _, r := range records {
 				r.Value = fmt.Appendf(nil, "%-1024s", r.Value)
 			}
-			if first%20_000 == 0 {
+			if first%(*backlog/20) < 1000 {
 				records[0].Key = nil
 			}
 			require.NoError(t, producer.ProduceSync(t.Context(), records...).FirstErr())
