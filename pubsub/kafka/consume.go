@@ -60,7 +60,7 @@ type settings struct {
 	opts   []kgo.Opt
 }
 
-// Kafka's limit for the name of a topic, and its default limit for the session timeout.
+// Kafka's limit for the name of a topic, and its default minimum of the session timeout.
 const (
 	maxTopicName = 249
 	minSession   = 6 * time.Second
