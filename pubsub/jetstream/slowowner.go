@@ -23,48 +23,74 @@ const (
 	maxSlowPings = 320
 )
 
+// A patience counts the slow pings of one owner after another.
+type patience struct {
+	owner     uint64
+	slowPings int // in a row
+	limit     int
+}
+
+// watch sets the owner. The limit doubles whichever process has replaced a slow owner. Otherwise
+// each process of a group would take its own turns.
+func (p *patience) watch(owner uint64) {
+	if owner == p.owner {
+		return
+	}
+	if p.slowPings > 0 {
+		p.limit = min(2*p.limit, maxSlowPings)
+	}
+	p.owner, p.slowPings = owner, 0
+}
+
+// count adds a ping, and reports whether the owner should be replaced.
+func (p *patience) count(slow bool) (replace bool) {
+	if !slow {
+		p.slowPings = 0
+		return false
+	}
+	p.slowPings++
+	return p.slowPings >= p.limit
+}
+
 // replaceSlowOwners checks the owner of the group until ctx ends. If the owner is slow, the next
 // request of the member takes over.
 func (m *member) replaceSlowOwners(ctx context.Context) {
-	var watched uint64
-	slowPings, limit := 0, minSlowPings
+	p := patience{limit: minSlowPings}
 	for m.broker.checkRunning(ctx) == nil {
 		m.broker.sleep(ctx, speedCheckInterval, nil)
-		if id := m.remoteOwner.Load(); id != watched {
-			if slowPings >= limit {
-				limit = min(2*limit, maxSlowPings)
-			}
-			watched, slowPings = id, 0
-		}
-		if watched == 0 {
+		p.watch(m.remoteOwner.Load())
+		if p.owner == 0 {
 			continue
 		}
-		reason, slow := m.isSlow(ctx, watched)
-		if !slow {
-			slowPings = 0
-			continue
-		}
-		slowPings++
-		if slowPings >= limit {
-			m.gone.Store(&formerOwner{watched, reason})
+		reason, slow := m.isSlow(ctx, p.owner)
+		replace := p.count(slow)
+		if replace {
+			m.gone.Store(&formerOwner{p.owner, reason})
 		}
 	}
 }
 
 // isSlow compares a ping of an owner with a request to the leader of the group's stream. The
-// nearest server would be no measure, because a new owner must reach that leader too.
+// nearest server would be no measure, because a new owner must reach that leader too. The request
+// starts while a late ping is still under way, so that a full link of this process delays both.
 func (m *member) isSlow(ctx context.Context, id uint64) (reason string, slow bool) {
+	var own time.Duration
+	ownResult := make(chan error, 1)
 	start := time.Now()
-	_, err := m.send(ctx, id, &request{op: opPing}, maxPingInterval)
+	late := time.AfterFunc(slowPingMargin, func() {
+		_, err := m.reload(ctx)
+		own = time.Since(start) - slowPingMargin
+		ownResult <- err
+	})
+	_, pingErr := m.send(ctx, id, &request{op: opPing}, maxPingInterval)
 	ping := time.Since(start)
-	if err != nil || ping < slowPingMargin { // callRemote notices a silent owner
+	if late.Stop() {
 		return "", false
 	}
-	start = time.Now()
-	_, err = m.reload(ctx)
-	own := time.Since(start)
-	if err != nil || ping < slowPingFactor*own+slowPingMargin {
+	ownErr := <-ownResult
+	if pingErr != nil || ownErr != nil { // callRemote notices a silent owner
 		return "", false
 	}
-	return fmt.Sprintf("the owner is slow: it answers in %v, and the stream in %v", ping, own), true
+	reason = fmt.Sprintf("the owner is slow: it answers in %v, and the stream in %v", ping, own)
+	return reason, ping >= slowPingFactor*own+slowPingMargin
 }

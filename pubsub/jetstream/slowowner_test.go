@@ -2,6 +2,7 @@ package jetstream_test
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -78,5 +79,21 @@ func TestDefaultLeaseOutlastsAnElection(t *testing.T) {
 		network.cut.Store(false)
 		time.Sleep(40 * time.Second)
 		require.NoError(t, context.Cause(ctx))
+	})
+}
+
+// The answers to pings wait behind the messages on the link of the process that asks.
+func TestProcessWithAThinLinkDoesNotTakeOver(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *server.Server) {
+		fill(t, s, 32, func(int) pubsub.Record { return pubsub.Record{Value: make([]byte, 8<<10)} })
+		logger, lines := newLogger()
+		consume(t, connectAt(t, s, roundTrip), pubsub.Group{Logger: logger}, waitForEnd)
+		time.Sleep(time.Second)
+		thin := &link{server: s, roundTrip: roundTrip, bytesPerSecond: 200_000}
+		consume(t, thin.connect(t, jetstream.Config{}), pubsub.Group{Concurrent: 8, Logger: logger}, func(context.Context, pubsub.Message) error {
+			return pubsub.Postpone(errors.New("keep the link busy"), 0)
+		})
+		time.Sleep(30 * time.Second)
+		require.Zero(t, len(lines), "no process logs a takeover")
 	})
 }
