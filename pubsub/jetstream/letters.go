@@ -24,8 +24,12 @@ import (
 // maxStepTime is how long an owner works on one task before it renews leases again.
 const maxStepTime = 20 * time.Millisecond
 
-// maxLettersPerWrite keeps a write short also on a server that syncs each message.
-const maxLettersPerWrite = 32
+// These limits keep a write of dead letters short, also on a thin link and on a server that syncs
+// each message. They also limit the unused copies that a write leaves if it times out.
+const (
+	maxLettersPerWrite  = 32
+	letterBytesPerWrite = 128 << 10 // the last letter may exceed it
+)
 
 func letterMessage(d pubsub.DeadLetter, number uint64) group.Message {
 	return group.Message{Offset: uint64(d.Offset), Key: keyHash(d.Key), Time: d.Time.UnixNano(), Letter: number}
@@ -61,10 +65,10 @@ func (p *progress) storeLetters(ctx context.Context) (more bool, _ error) {
 func (p *progress) readExhausted(ctx context.Context, exhausted []group.Message, room *int64) (batch []entry, rest []group.Message, _ error) {
 	size := 0
 	for i, m := range exhausted {
-		if i == maxLettersPerWrite || size >= batchBytes {
+		if i == maxLettersPerWrite || size >= letterBytesPerWrite {
 			return batch, exhausted[i:], nil
 		}
-		if p.needsRead(m) {
+		if p.needsPreload(m) {
 			p.preload(ctx, exhausted[i:])
 		}
 		e, ok, err := p.readOrDrop(ctx, m)
@@ -226,7 +230,7 @@ func (p *progress) takeGarbage() garbage {
 	g := garbage{linksBefore: p.journal.snapshot}
 	if len(needed) > 0 {
 		g.lettersBefore = needed[0]
-	} else if len(p.stored) > 0 {
+	} else if len(p.stored) > 0 || p.lettersFull { // unused copies alone can take all room
 		g.lettersBefore = p.journal.last
 	} else {
 		g.lettersBefore = p.state.LastLetter() + 1

@@ -198,9 +198,10 @@ func keyHash(key string) uint64 {
 	return xxhash.Sum64String(key) | 1
 }
 
-// needsRead reports whether readMessage would have to ask the topic for a message.
-func (p *progress) needsRead(m group.Message) bool {
-	return m.Letter == 0 && p.topicErr == nil && !p.messages.has(m.Offset)
+// needsPreload reports whether readMessage would have to ask the topic for a message, and the topic
+// allows the requests of preload.
+func (p *progress) needsPreload(m group.Message) bool {
+	return m.Letter == 0 && p.topicErr == nil && p.messages.direct && !p.messages.has(m.Offset)
 }
 
 // preload reads the first of some messages of the window in one round trip.

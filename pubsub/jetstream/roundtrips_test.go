@@ -6,6 +6,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/jetstream"
 )
 
 // Free handlers make the owner look through the backlog, which is larger than its cache.
@@ -111,6 +113,24 @@ func TestRefusedDeadLetterKeepsItsMessage(t *testing.T) {
 			require.NoError(t, err)
 			require.Len(t, letter.Value, sizes[letter.Offset-1])
 		}
+	})
+}
+
+// A write that times out can leave copies that the journal does not refer to.
+func TestUnusedCopiesDoNotBlockDeadLetters(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *server.Server) {
+		ctx, operator := t.Context(), operatorOf(t, s)
+		broker := (&link{server: s}).connect(t, jetstream.Config{GroupMaxBytes: 1 << 20})
+		consume(t, broker, pubsub.Group{}, reject)
+		time.Sleep(time.Second)
+		subjects := must(operator.Stream(ctx, "parley=orders=billing")).CachedInfo().Config.Subjects
+		id := strings.Split(subjects[0], ".")[2]
+		must(operator.Publish(ctx, "parley.group."+id+".letter.unused", make([]byte, 1<<19)))
+		appendMany(t, broker, 1, nil)
+		time.Sleep(30 * time.Second)
+		status := must(broker.Status(ctx, "orders", "billing"))
+		require.False(t, status.DeadLettersFull)
+		require.Equal(t, 1, status.DeadLetters)
 	})
 }
 
