@@ -65,7 +65,7 @@ func TestDeadLettersShareRoundTrips(t *testing.T) {
 		stop = startConsumer(t, first, pubsub.Group{}, reject)
 		time.Sleep(time.Second)
 		failure := due.Add(5 * time.Second)
-		consume(t, connectAt(t, s, roundTrip), group, func(ctx context.Context, m pubsub.Message) error {
+		stopLast := startConsumer(t, connectAt(t, s, roundTrip), group, func(ctx context.Context, m pubsub.Message) error {
 			time.Sleep(time.Until(failure))
 			return reject(ctx, m)
 		})
@@ -83,6 +83,7 @@ func TestDeadLettersShareRoundTrips(t *testing.T) {
 		}
 		require.Len(t, offsets, messages)
 
+		stopLast() // the next owner has not read the originals
 		start := time.Now()
 		require.Equal(t, messages, must(first.RedeliverAll(t.Context(), "orders", "billing")))
 		require.Less(t, int(time.Since(start)/roundTrip), messages/4)
