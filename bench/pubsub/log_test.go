@@ -123,7 +123,8 @@ func BenchmarkReplay(b *testing.B) {
 
 // BenchmarkConsume lets a group handle all messages, with at most 64 unacknowledged. Parley keeps
 // each key in order, and syncs each lease and each result. JetStream writes the state of its
-// consumer in the background, also with sync-always.
+// consumer in the background, also with sync-always. Its client handles the messages in one
+// goroutine, and waits only for its last acknowledgement. So only Parley waits for the disk.
 func BenchmarkConsume(b *testing.B) { runOnBacklog(b, consumeRepeatedly) }
 
 // consumeRepeatedly consumes a topic b.N times, each time with a new group. It leaves creating and
