@@ -102,7 +102,7 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 	}
 	l.work = time.Duration(group.Concurrent) * 40 * time.Millisecond
 	opts := []kgo.Opt{kgo.FetchMaxPartitionBytes(int32(1 + random.IntN(2000))), kgo.FetchMaxWait(2 * time.Second)}
-	c.latency = time.Duration(5+random.IntN(20)) * time.Millisecond
+	c.fetchDelay.Store(int64(5+random.IntN(20)) * int64(time.Millisecond))
 	if random.IntN(4) == 0 {
 		opts = append(opts, kgo.Balancers(kgo.RangeBalancer())) // revokes all partitions in each rebalance
 	}

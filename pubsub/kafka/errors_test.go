@@ -170,7 +170,7 @@ func TestConsumeWaitsForUnreachableBrokers(t *testing.T) {
 
 func TestAPartitionWithoutALeaderIsAProblem(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, c *cluster) {
-		c.latency = 50 * time.Millisecond
+		c.fetchDelay.Store(int64(50 * time.Millisecond))
 		p := c.start(pubsub.Group{}, nil)
 		settle()
 		require.NoError(t, p.Err())

@@ -41,12 +41,9 @@ type cluster struct {
 	network *kfake.VirtualNetwork
 	opts    []kgo.Opt // for all clients
 
-	// latency delays each request of a process. While a partition has an error, franz-go can repeat
-	// its fetches without a pause. Without a latency, virtual time would then stand still.
-	latency time.Duration
-
 	commits, longestMetadata atomic.Int64
 	commitDelay              atomic.Int64 // once, for the next commit
+	fetchDelay               atomic.Int64 // see onFetch
 	lostFrom                 atomic.Int64 // the offset from which a new leader lacks the records of the old one
 	delayedCommit            atomic.Pointer[kmsg.OffsetCommitRequest]
 }
@@ -54,7 +51,7 @@ type cluster struct {
 // inCluster runs a test in virtual time.
 func inCluster(t *testing.T, partitions int32, test func(*testing.T, *cluster), opts ...kfake.Opt) {
 	synctest.Test(t, func(t *testing.T) {
-		c := &cluster{t: t, network: &kfake.VirtualNetwork{}, latency: time.Millisecond}
+		c := &cluster{t: t, network: &kfake.VirtualNetwork{}}
 		c.Cluster = kfake.MustCluster(append([]kfake.Opt{
 			kfake.ListenFn(c.network.Listen), kfake.Ports(19092, 19093, 19094), kfake.SleepOutOfOrder(),
 			kfake.SeedTopics(partitions, topic), kfake.SeedTopics(1, deadTopic),
@@ -66,6 +63,8 @@ func inCluster(t *testing.T, partitions int32, test func(*testing.T, *cluster), 
 		})
 		c.opts = []kgo.Opt{kgo.SeedBrokers(c.ListenAddrs()...), kgo.Dialer(c.network.DialContext), kgo.DisableClientMetrics()}
 		c.ControlKey(int16(kmsg.OffsetCommit), c.onCommit)
+		c.fetchDelay.Store(int64(time.Millisecond))
+		c.ControlKey(int16(kmsg.Fetch), c.onFetch)
 		c.lostFrom.Store(math.MaxInt64)
 		c.ControlKey(int16(kmsg.OffsetForLeaderEpoch), c.onEpochEnd)
 		test(t, c)
@@ -86,6 +85,16 @@ func (c *cluster) onCommit(request kmsg.Request) (kmsg.Response, error, bool) {
 	if delay > commitLinger {
 		c.delayedCommit.Store(new(*request.(*kmsg.OffsetCommitRequest)))
 	}
+	c.SleepControl(func() { time.Sleep(delay) })
+	return nil, nil, false
+}
+
+// onFetch lets each fetch take time. While a partition has an error, franz-go can repeat its
+// fetches without a pause, and virtual time would stand still. Do not delay other requests: franz-go
+// waits for some of them under a mutex, and virtual time also stands still while a mutex blocks.
+func (c *cluster) onFetch(kmsg.Request) (kmsg.Response, error, bool) {
+	c.KeepControl()
+	delay := time.Duration(c.fetchDelay.Load())
 	c.SleepControl(func() { time.Sleep(delay) })
 	return nil, nil, false
 }
@@ -190,7 +199,7 @@ type process struct {
 func (c *cluster) start(group pubsub.Group, handle pubsub.Handler, opts ...kgo.Opt) *process {
 	p := &process{done: make(chan struct{})}
 	group.Name, group.Logger = groupName, slog.New(slog.NewTextHandler(p, nil))
-	opts = slices.Concat(c.opts, []kgo.Opt{p.Option(), kgo.Dialer(p.dialer(c.network, c.latency))}, opts)
+	opts = slices.Concat(c.opts, []kgo.Opt{p.Option(), kgo.Dialer(p.dialer(c.network))}, opts)
 	var ctx context.Context
 	ctx, p.cancel = context.WithCancel(context.Background())
 	go func() {
@@ -255,7 +264,7 @@ func (p *process) sortedNumbers() []int { return slices.Sorted(slices.Values(p.n
 
 var errCut = errors.New("the network is down")
 
-func (p *process) dialer(network *kfake.VirtualNetwork, latency time.Duration) func(context.Context, string, string) (net.Conn, error) {
+func (p *process) dialer(network *kfake.VirtualNetwork) func(context.Context, string, string) (net.Conn, error) {
 	return func(ctx context.Context, kind, address string) (net.Conn, error) {
 		if p.cut.Load() {
 			return nil, &net.OpError{Op: "dial", Net: kind, Err: errCut}
@@ -264,19 +273,17 @@ func (p *process) dialer(network *kfake.VirtualNetwork, latency time.Duration) f
 		if err != nil {
 			return nil, err
 		}
-		return cuttableConn{conn, &p.cut, latency}, nil
+		return cuttableConn{conn, &p.cut}, nil
 	}
 }
 
 // A cuttableConn loses requests and responses during a cut.
 type cuttableConn struct {
 	net.Conn
-	cut     *atomic.Bool
-	latency time.Duration
+	cut *atomic.Bool
 }
 
 func (c cuttableConn) Write(b []byte) (int, error) {
-	time.Sleep(c.latency)
 	if c.cut.Load() {
 		time.AfterFunc(10*time.Second, func() { c.Close() }) // as after TCP's keep-alive
 		return len(b), nil
