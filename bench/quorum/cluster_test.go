@@ -97,7 +97,7 @@ func (c *cluster) running() servers.Cluster {
 func (c *cluster) withFullCaches() servers.Cluster {
 	running := c.running()
 	if c.isLarge() && !c.cachesFull {
-		running.SendFor(c.b, 4*time.Second, c.get)
+		running.SendFor(c.b, 10*time.Second, c.get)
 		c.cachesFull = true
 	}
 	return running

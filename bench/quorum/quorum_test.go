@@ -6,8 +6,8 @@
 // random key. The servers have all keys before a run. A key has 21 bytes, and a value 100 random letters.
 //
 // In Put and Get, a run lasts one second with one client, and two seconds with 64 clients. With a
-// million keys, the clients first read for four seconds to fill the caches, and a run with 64 clients
-// lasts 15 seconds in Put and 4 seconds in Get.
+// million keys, the clients first read for ten seconds while the servers fill their caches, and a run
+// with 64 clients lasts 15 seconds in Put and 4 seconds in Get.
 //
 // These variables of the environment change what is measured:
 //
