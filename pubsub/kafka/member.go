@@ -66,7 +66,7 @@ func runMember(ctx context.Context, s settings) error {
 	m.client.CloseAllowingRebalance()
 	loops.Wait()
 	m.client.AllowRebalance() // Close ends with a poll, for which a goroutine of the client may wait
-	m.fail(nil) // no later failure counts
+	m.fail(nil)               // no later failure counts
 	if m.failure != nil {
 		return m.failure
 	}
