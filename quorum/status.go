@@ -25,13 +25,28 @@ import (
 // if its Storage fails later. Status.Err reports that. A node is not ready after Close, or
 // while half of the members or more are from another cluster.
 //
-// Errors: [ErrClosed], or the error of ctx together with those of the peers.
+// Errors: [ErrClosed], or the error of ctx together with those of the peers. The text then
+// begins with the cause that Status.Waiting names.
 func (n *node) Ready(ctx context.Context) error {
-	if s, err := n.state.waitFor(ctx, (*core.State).IsReady); err != nil {
+	s, err := n.state.waitFor(ctx, (*core.State).IsReady)
+	switch {
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrClosed):
 		return n.withLastErrors(s, err)
 	}
-	return nil
+	waiting := n.explainWait(s, cmp.Or(s.ClusterError(), n.storageError()))
+	return &notReadyError{text: fmt.Sprintf("quorum: not ready: %s: %v", waiting, err), err: n.withLastErrors(s, err)}
 }
+
+// A notReadyError has its own text, so that the errors of the peers do not appear twice.
+type notReadyError struct {
+	text string
+	err  error
+}
+
+func (e *notReadyError) Error() string { return e.text }
+func (e *notReadyError) Unwrap() error { return e.err }
 
 // withLastErrors adds the errors of the last save and of the last rounds to err.
 func (n *node) withLastErrors(s *core.State, err error) error {

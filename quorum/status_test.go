@@ -1,6 +1,7 @@
 package quorum_test
 
 import (
+	"context"
 	"encoding/json"
 	"testing"
 	"time"
@@ -31,6 +32,22 @@ func TestStatusShowsItsErrorsInJSON(t *testing.T) {
 		require.Equal(t, status.Err.Error(), shown.Err)
 		require.Equal(t, status.Peers[0].Err.Error(), *shown.Peers[0].Err)
 		require.Equal(t, []int{3, 2, 2}, []int{shown.N, shown.R, shown.W})
+	})
+}
+
+func TestReadyNamesWhatTheNodeWaitsFor(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.putKeys("a", "v")
+		c.stop("c", true)
+		c.faultsOf("a").readDelay.Store(int64(time.Second))
+		c.faultsOf("b").readDelay.Store(int64(time.Second))
+		c.restart("c")
+		err := c.nodes["c"].Ready(c.within(500 * time.Millisecond))
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.EqualError(t, err, "quorum: not ready: waiting for a, b: context deadline exceeded")
+		c.faultsOf("a").readDelay.Store(0)
+		c.faultsOf("b").readDelay.Store(0)
+		c.ready("c")
 	})
 }
 
