@@ -68,6 +68,19 @@ func TestAFailingOwnerDelaysOnlyOneReadBriefly(t *testing.T) {
 	}
 }
 
+func TestAHangingOwnerDoesNotUseUpAShortDeadline(t *testing.T) {
+	for _, name := range []string{"b", "c"} {
+		simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+			c.putKeys("a", "v")
+			c.Hold("a", name)
+			for range 3 {
+				_, err := c.stores["a"].Get(c.within(6*time.Millisecond), key(0)) // three round trips
+				require.NoError(t, err)
+			}
+		})
+	}
+}
+
 func TestReadsGoAroundAStalledDiskOfTheirOwnNode(t *testing.T) {
 	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
 		c.putKeys("a", "v")

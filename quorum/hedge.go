@@ -15,7 +15,7 @@ func (r *round) runHedged(ctx context.Context, goal goal) *QuorumError {
 	if chosen, best := r.chooseOwners(goal); chosen != 0 {
 		r.sendForDigests(chosen &^ best)
 		r.send(chosen)
-		if r.waitForChosen(ctx, goal, ranking.hedgeDelay()) {
+		if r.waitForChosen(ctx, goal, ranking.hedgeDelay(ctx)) {
 			ranking.noteDuration(time.Since(began))
 			return nil
 		}

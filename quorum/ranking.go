@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -63,10 +64,15 @@ func (k *ranking) appendSorted(owners []int, g *placement.Group) []int {
 }
 
 // hedgeDelay returns how long a round waits for the chosen owners before it asks the other ones.
-func (k *ranking) hedgeDelay() time.Duration {
+// It leaves these at least half of the time until the deadline of ctx.
+func (k *ranking) hedgeDelay(ctx context.Context) time.Duration {
+	limit := k.maxDelay
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline)/2)
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return min(minHedgeDelay+3*k.usual, k.maxDelay)
+	return min(minHedgeDelay+3*k.usual, limit)
 }
 
 // noteDuration is told how long the owners took to reach the goal of a round.
