@@ -221,12 +221,19 @@ func (r *records) write(key string, record Record) (err error) {
 	}
 	if r.reportWrite(err) != nil {
 		r.failures.Add(1)
-		return err
+		return ownStorageError{err}
 	}
 	r.setIndex(key, record)
 	r.onStored(key, record, r.damaged.remove(key))
 	return nil
 }
+
+// An ownStorageError is a failed write of this node. If it ends a round of repair, its method tells
+// package diagnose that the peer is not the cause.
+type ownStorageError struct{ error }
+
+func (e ownStorageError) Unwrap() error { return e.error }
+func (ownStorageError) OfOwnStorage()   {}
 
 // reportWrite keeps the result of a write for Status, logs the first of a series of
 // failures, and returns err. Callers of Put do not see the failure while other owners work.

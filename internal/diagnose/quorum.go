@@ -59,7 +59,7 @@ func (f QuorumFacts) NotCounting() (names []string) {
 // Quorum returns the problems of a quorum store.
 func Quorum(f QuorumFacts) []Problem {
 	failures := quorumStorageProblems(f)
-	problems := slices.Concat(failures, diskProblems(f.Node, f.Space, f.Err), quorumClockProblems(f), quorumPeerProblems(f.Peers))
+	problems := slices.Concat(failures, diskProblems(f.Node, f.Space, f.Err), quorumClockProblems(f), quorumPeerProblems(f))
 	// A member whose storage fails still answers reads, so it counts for readiness.
 	members, silent := len(f.Peers), []string{}
 	if f.Member {
@@ -133,11 +133,15 @@ func quorumClockProblems(f QuorumFacts) []Problem {
 	return problems
 }
 
-func quorumPeerProblems(peers []quorum.PeerStatus) []Problem {
+// An ownStorageError says that a round of repair failed because this node could not write.
+type ownStorageError interface{ OfOwnStorage() }
+
+func quorumPeerProblems(f QuorumFacts) []Problem {
 	var failures peerFailures
-	for _, p := range peers {
+	for _, p := range f.Peers {
+		isReportedAsOwn := f.Err != nil && errors.As(p.Err, new(ownStorageError))
 		switch {
-		case p.Err != nil:
+		case p.Err != nil && !isReportedAsOwn:
 			failures.add(p.Node, p.Err)
 		case p.Failure != "":
 			failures.problems = append(failures.problems, unhealthyMember(p.Node, "", p.Failure))
