@@ -100,6 +100,19 @@ func (c *peerClocks) offsets(now int64) map[string]time.Duration {
 	return offsets
 }
 
+// mayRefuse reports whether t is too far ahead for a peer, or whether this node has not compared its
+// clock with any. The readings can be outdated, so only the peers decide.
+func (c *peerClocks) mayRefuse(t int64) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, r := range c.readings {
+		if !r.answered.IsZero() && r.offset(t) < -c.maxSkew {
+			return true
+		}
+	}
+	return len(c.readings) == 0
+}
+
 // releaseOf returns the version that a peer has sent with its clock, or "".
 func (c *peerClocks) releaseOf(peer string) string {
 	c.mu.Lock()

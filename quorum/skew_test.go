@@ -67,10 +67,34 @@ func TestWritesOfAClockFarAheadAreRejected(t *testing.T) {
 		v := c.put("b", "other", "x")
 		require.Less(t, v.Time, time.Now().Add(time.Minute).UnixNano(), "versions of b must not be ahead")
 		offsets["a"].Store(0)
-		c.stop("c") // a has stored its rejected write, so let it be one of the two nodes that answer
 		c.put("a", "k", "after the clock was corrected")
 		require.Equal(t, "after the clock was corrected", c.get("b", "k"))
 	})
+}
+
+// A copy with a version from the future would replace all writes that succeed without its node.
+func TestANodeWhoseClockIsAheadKeepsNoRefusedWrite(t *testing.T) {
+	for name, prepare := range map[string]func(c *world){
+		"after it has compared the clocks": func(c *world) { c.wait(time.Minute) },
+		"right after its start":            func(*world) {},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+				c.stop("c", false)
+				c.skew = func(string) time.Duration { return 24 * time.Hour }
+				c.restart("c")
+				prepare(c)
+				_, err := c.stores["c"].Put(t.Context(), "k", []byte("refused"), quorum.Version{})
+				require.ErrorIs(t, err, quorum.ErrSkew)
+
+				c.Partition([]string{"a", "b"}, []string{"c"})
+				c.put("a", "k", "acknowledged")
+				c.Heal()
+				c.wait(time.Minute)
+				require.Equal(t, "acknowledged", c.get("a", "k", quorum.Read{R: 3}))
+			})
+		})
+	}
 }
 
 func TestAnArgumentFarInTheFutureIsRejected(t *testing.T) {

@@ -250,7 +250,12 @@ func (s *Store) write(ctx context.Context, key string, record Record, after Vers
 		// If an owner has accepted this Time already, the others must not reject it as too
 		// far in the future. Otherwise the key could not be written any more.
 		q := keyRequest{kind: putRecord, key: key, record: record, ignoreSkew: version.Time == current.Time}
-		if short := s.newRound(q).writeToOwners(ctx); short != nil {
+		r := s.newRound(q)
+		send := r.writeToOwners
+		if !q.ignoreSkew && s.clocks.mayRefuse(version.Time) {
+			send = r.writeToOthersFirst
+		}
+		if short := send(ctx); short != nil {
 			short.Uncertain = true
 			return short
 		}
@@ -294,7 +299,28 @@ func (s *Store) newVersion(ctx context.Context, key string, after Version) (v, c
 // calls continue in the background.
 func (r *round) writeToOwners(ctx context.Context) *QuorumError {
 	defer r.end(nil)
-	return r.run(ctx, func(t *tally, assumed placement.OwnerSet) count { return t.countHolders(r.request.record, assumed) })
+	return r.run(ctx, r.countCopies)
+}
+
+func (r *round) countCopies(t *tally, assumed placement.OwnerSet) count {
+	return t.countHolders(r.request.record, assumed)
+}
+
+// writeToOthersFirst is like writeToOwners, but this node stores the record only after another owner
+// has accepted its version. If the clock of this node is ahead, its copy of a refused write would
+// replace the writes that succeed without this node.
+func (r *round) writeToOthersFirst(ctx context.Context) *QuorumError {
+	if r.Self == 0 || r.countCopies(r.tally, r.Self).isEnough() {
+		return r.writeToOwners(ctx)
+	}
+	oneOther := func(t *tally, assumed placement.OwnerSet) count {
+		return count{have: ((t.answered | assumed) &^ t.Self).Len(), need: 1}
+	}
+	if short := r.runWith(ctx, oneOther, ^r.Self); short != nil {
+		defer r.end(nil)
+		return r.quorumError(r.countCopies(r.tally, 0), short.Cause)
+	}
+	return r.writeToOwners(ctx)
 }
 
 // registers is the model of a Store.
