@@ -24,9 +24,14 @@ import (
 //	heads     varint for their number; for each, 1 byte for its deliveries and a varint for the
 //	          distance to the next head or to end
 //	checksum  4 bytes, big-endian CRC-32 (IEEE) of "TOPIC/PARTITION/" and the bytes above
+//
+// The leader epoch of the commit is that of the record before end. If Kafka loses records and uses
+// their offsets again, the new ones have a later epoch. The client notices such a loss before the
+// offset of the commit, and the replay notices one after it.
 type checkpoint struct {
 	heads []listedHead // by offset
 	end   int64
+	epoch int32 // or noEpoch; it is not in the metadata
 }
 
 type listedHead struct {
@@ -41,6 +46,8 @@ const (
 
 	// maxHeads limits the heads of a partition, so that its checkpoint fits into maxMetadata.
 	maxHeads = 500
+
+	noEpoch = -1 // Kafka's value for an unknown leader epoch
 )
 
 // The reasons for which the metadata of a commit is ignored.

@@ -176,3 +176,27 @@ func FuzzParseCommit(f *testing.F) {
 		}
 	})
 }
+
+// A new leader, or a follower, can report an end of the log that is older than a commit.
+func TestAnOldEndOfTheLogRepeatsNoSettledRecord(t *testing.T) {
+	p := newPartition(0, checkpoint{heads: []listedHead{{offset: 0}}, end: 10}, time.Time{})
+	p.add([]*record{{offset: 0, key: "a"}, {offset: 1, key: "b"}}, 2, time.Time{})
+	require.NotNil(t, p.reach())
+	require.Nil(t, p.reach())
+}
+
+func TestKeysThatWaitForACommitCountAsMemory(t *testing.T) {
+	p := newPartition(0, checkpoint{}, time.Time{})
+	padding := strings.Repeat("k", 1<<20)
+	for offset := range int64(40) {
+		key := strconv.FormatInt(offset, 10) + padding
+		p.add([]*record{{offset: offset, key: key, size: len(key)}}, 40, time.Time{})
+	}
+	for p.canReach() {
+		p.settle(p.reach(), time.Time{})
+	}
+	require.Len(t, p.keys, 32)
+	_, held := p.checkpoint()
+	p.release(held)
+	require.Zero(t, p.bytes)
+}

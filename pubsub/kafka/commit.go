@@ -64,6 +64,7 @@ func (m *member) sendCommit(ctx context.Context, c commit, generation int32) err
 	for _, part := range c.parts {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Partition, p.Offset = part.partition.id, part.checkpoint.offset()
+		p.LeaderEpoch = part.checkpoint.epoch
 		p.Metadata = new(part.checkpoint.metadata(m.topic, p.Partition))
 		topic.Partitions = append(topic.Partitions, p)
 	}

@@ -334,3 +334,19 @@ func TestKeysGoOnWhileTheGroupWaitsForACrashedMember(t *testing.T) {
 		require.Zero(t, healthy.Status().Unsettled())
 	})
 }
+
+func TestTheStatusCountsTheDeadLettersThatTheirTopicHas(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 3, 3)...)
+		first := c.start(pubsub.Group{}, giveUp)
+		settle()
+		require.ErrorIs(t, first.stop(), context.Canceled)
+
+		second := c.start(pubsub.Group{}, giveUp)
+		time.Sleep(time.Second)
+		require.Equal(t, 3, second.Status().DeadLetters)
+		require.NoError(t, c.DeleteRecords(deadTopic, 0, 3))
+		time.Sleep(logEndInterval)
+		require.Zero(t, second.Status().DeadLetters)
+	})
+}

@@ -32,8 +32,6 @@ func permanentCause(err error) string {
 		return "the other members have no balancer in common with kgo.Balancers"
 	case kerr.OffsetMetadataTooLarge, kerr.InvalidCommitOffsetSize:
 		return "the broker must allow 4096 in offset.metadata.max.bytes, for each partition of a commit"
-	case kerr.MessageTooLarge, kerr.RecordListTooLarge:
-		return "a dead letter exceeds max.message.bytes of its topic, or kgo.ProducerBatchMaxBytes"
 	case kerr.InvalidTopicException, kerr.InvalidGroupID, kerr.GroupMaxSizeReached, kerr.InvalidRecord, kerr.UnsupportedVersion:
 		return "the broker refuses a setting"
 	}

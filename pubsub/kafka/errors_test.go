@@ -121,7 +121,6 @@ func TestARefusalEndsConsume(t *testing.T) {
 		{kmsg.OffsetCommit, kerr.OffsetMetadataTooLarge, "offset.metadata.max.bytes"},
 		{kmsg.InitProducerID, kerr.ClusterAuthorizationFailed, "a right is missing: cannot store offset 0"},
 		{kmsg.Produce, kerr.TopicAuthorizationFailed, "as a dead letter in topic orders.billing.dead"},
-		{kmsg.Produce, kerr.MessageTooLarge, "max.message.bytes"},
 	} {
 		t.Run(test.request.Name()+"/"+test.err.Message, func(t *testing.T) {
 			inCluster(t, 1, func(t *testing.T, c *cluster) {

@@ -171,11 +171,15 @@ func (c *cluster) committed(partition int32) kfake.GroupCommit {
 
 // commitAsTool commits for partition 0 from outside of the group.
 func (c *cluster) commitAsTool(offset int64, metadata string) {
+	c.commitWithEpoch(offset, -1, metadata)
+}
+
+func (c *cluster) commitWithEpoch(offset int64, epoch int32, metadata string) {
 	request := kmsg.NewPtrOffsetCommitRequest()
 	request.Group = groupName
 	request.Topics = []kmsg.OffsetCommitRequestTopic{{
 		Topic: topic, TopicID: c.TopicInfo(topic).TopicID,
-		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1, Metadata: &metadata}},
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: epoch, Metadata: &metadata}},
 	}}
 	response, err := request.RequestWith(c.t.Context(), c.client())
 	require.NoError(c.t, err)

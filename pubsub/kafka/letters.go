@@ -1,11 +1,14 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/parley-go/parley/internal/wait"
@@ -23,17 +26,38 @@ func (m *member) letterLoop(ctx context.Context) {
 			}
 			continue
 		}
-		stored, err := m.produceLetters(ctx, letters)
-		m.window.lettersStored(stored)
-		if err != nil && ctx.Err() == nil {
-			m.report(lettersProblem, err)
+		err := m.storeLetters(ctx, letters)
+		if ctx.Err() != nil {
+			return
+		}
+		m.report(lettersProblem, err)
+		if err != nil {
 			_ = wait.Sleep(ctx, retryPause) // the condition of the loop notices the end
 		}
 	}
 }
 
-// produceLetters returns the letters that Kafka has stored, and the error of one of the others.
-func (m *member) produceLetters(ctx context.Context, letters []letter) (stored []letter, err error) {
+// storeLetters returns the error of one of the letters that are not stored. Kafka refuses a batch
+// as a whole if it is too large, so each of its letters then gets a batch of its own.
+func (m *member) storeLetters(ctx context.Context, letters []letter) error {
+	failed, err := m.produceLetters(ctx, letters)
+	if !errors.Is(err, kerr.MessageTooLarge) && !errors.Is(err, kerr.RecordListTooLarge) {
+		return err
+	}
+	if len(letters) == 1 {
+		return fmt.Errorf("%w; raise max.message.bytes of that topic, or kgo.ProducerBatchMaxBytes", err)
+	}
+	var first error
+	for _, l := range failed {
+		err := m.storeLetters(ctx, []letter{l})
+		first = cmp.Or(first, err)
+	}
+	return first
+}
+
+// produceLetters settles the records of the letters that Kafka stores. It returns the other
+// letters, and the error of one of them.
+func (m *member) produceLetters(ctx context.Context, letters []letter) (failed []letter, err error) {
 	topic := DeadLetterTopic(m.topic, m.Name)
 	records := make([]*kgo.Record, len(letters))
 	sources := make(map[*kgo.Record]letter, len(letters))
@@ -41,15 +65,43 @@ func (m *member) produceLetters(ctx context.Context, letters []letter) (stored [
 		records[i] = l.toRecord(topic)
 		sources[records[i]] = l
 	}
+	var stored []letter
 	for _, result := range m.client.ProduceSync(ctx, records...) {
 		l := sources[result.Record]
 		if result.Err == nil {
 			stored = append(stored, l)
-		} else {
-			err = fmt.Errorf("cannot store offset %d of partition %d as a dead letter in topic %s: %w", l.offset, l.partition, topic, result.Err)
+			continue
 		}
+		failed = append(failed, l)
+		err = fmt.Errorf("cannot store offset %d of partition %d as a dead letter in topic %s: %w", l.offset, l.partition, topic, result.Err)
 	}
-	return stored, err
+	m.window.lettersStored(stored)
+	return failed, err
+}
+
+// countLetters asks Kafka how many dead letters their topic has. After an error, the old count stays.
+func (m *member) countLetters(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	name := DeadLetterTopic(m.topic, m.Name)
+	topics, err := m.describeTopics(ctx, name)
+	if err != nil {
+		return
+	}
+	var ids []int32
+	for _, p := range topics[0].Partitions {
+		ids = append(ids, p.Partition)
+	}
+	starts, startErr := m.listOffsets(ctx, name, ids, atLogStart, readUncommitted)
+	ends, endErr := m.listOffsets(ctx, name, ids, atLogEnd, readUncommitted)
+	if startErr != nil || endErr != nil {
+		return
+	}
+	count := 0
+	for id, end := range ends {
+		count += int(end - starts[id])
+	}
+	m.window.setDeadLetters(count)
 }
 
 func (l letter) toRecord(topic string) *kgo.Record {

@@ -40,7 +40,8 @@ func (m *Monitor) Subscription() (topic, group string) {
 // Status describes the partitions that this consumer has at present. It does not ask Kafka.
 //
 // Waiting counts offsets, so it includes gaps, and it can be 10 s old. Oldest is the fetched and
-// unsettled record with the earliest time. DeadLetters and Dropped count from when the consumer's
+// unsettled record with the earliest time. DeadLetters is the number of records in the dead-letter
+// topic, for the whole group, and can be 10 s old too. Dropped counts from when the consumer's
 // client has started. Consumers is 1 while it is a member of the group. WindowFull is also true if
 // a partition has stopped.
 func (m *Monitor) Status() pubsub.Status {

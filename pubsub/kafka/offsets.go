@@ -18,7 +18,8 @@ const logEndInterval = 10 * time.Second
 
 // The values of a ListOffsets request.
 const (
-	atLogEnd = -1 // in place of a timestamp
+	atLogEnd   = -1 // in place of a timestamp
+	atLogStart = -2
 
 	readUncommitted = 0
 	readCommitted   = 1
@@ -26,16 +27,19 @@ const (
 
 // logEndLoop asks the leaders where their partitions end. Fetches cannot tell, because they pause
 // while a partition is stopped, and because the client hides that a partition has no leader.
+// The loop also counts the dead letters.
 func (m *member) logEndLoop(ctx context.Context) {
+	m.countLetters(ctx)
 	for wait.Slept(ctx, logEndInterval) {
 		requestCtx, cancel := context.WithTimeout(ctx, logEndInterval)
-		ends, err := m.listOffsets(requestCtx, m.window.partitionIDs(), atLogEnd, readUncommitted)
+		ends, err := m.listOffsets(requestCtx, m.topic, m.window.partitionIDs(), atLogEnd, readUncommitted)
 		cancel()
 		if ctx.Err() != nil {
 			return
 		}
 		m.window.setLogEnds(ends)
 		m.report(leaderProblem, err)
+		m.countLetters(ctx)
 	}
 }
 
@@ -52,7 +56,7 @@ func (m *member) findStarts(ctx context.Context, ids []int32) (map[int32]int64, 
 	}
 	// The end counts if no record is late enough. It comes first, so that no record falls between.
 	for _, timestamp := range []int64{atLogEnd, max(time.Time(since).UnixMilli(), 0)} {
-		offsets, err := m.listOffsets(ctx, ids, timestamp, readCommitted)
+		offsets, err := m.listOffsets(ctx, m.topic, ids, timestamp, readCommitted)
 		if err != nil {
 			return nil, fmt.Errorf("looking up Group.Start: %w", err)
 		}
@@ -63,11 +67,11 @@ func (m *member) findStarts(ctx context.Context, ids []int32) (map[int32]int64, 
 
 // listOffsets returns the offsets that partitions have for a timestamp, and the error of one of
 // the partitions that have failed.
-func (m *member) listOffsets(ctx context.Context, ids []int32, timestamp int64, isolation int8) (map[int32]int64, error) {
+func (m *member) listOffsets(ctx context.Context, name string, ids []int32, timestamp int64, isolation int8) (map[int32]int64, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
-	topic := kmsg.ListOffsetsRequestTopic{Topic: m.topic}
+	topic := kmsg.ListOffsetsRequestTopic{Topic: name}
 	for _, id := range ids {
 		p := kmsg.NewListOffsetsRequestTopicPartition()
 		p.Partition, p.Timestamp = id, timestamp
@@ -77,7 +81,7 @@ func (m *member) listOffsets(ctx context.Context, ids []int32, timestamp int64, 
 	request.IsolationLevel, request.Topics = isolation, []kmsg.ListOffsetsRequestTopic{topic}
 	response, err := request.RequestWith(ctx, m.client)
 	if err != nil {
-		err = fmt.Errorf("a leader of topic %s does not answer: %w", m.topic, err)
+		err = fmt.Errorf("a leader of topic %s does not answer: %w", name, err)
 	}
 	if response == nil {
 		return nil, err
@@ -86,7 +90,7 @@ func (m *member) listOffsets(ctx context.Context, ids []int32, timestamp int64, 
 	for _, t := range response.Topics {
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 {
-				err = fmt.Errorf("cannot read partition %d of topic %s: %w", p.Partition, m.topic, kerr.ErrorForCode(p.ErrorCode))
+				err = fmt.Errorf("cannot read partition %d of topic %s: %w", p.Partition, name, kerr.ErrorForCode(p.ErrorCode))
 			} else if p.Offset >= 0 {
 				offsets[p.Partition] = p.Offset
 			}

@@ -70,6 +70,7 @@ func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
 	defaults := []kgo.Opt{
 		kgo.FetchMaxWait(500 * time.Millisecond), // a resumed partition waits for the running fetch
 		kgo.ProducerLinger(0),
+		kgo.ProducerBatchMaxBytes(maxUnsettledBytes), // the topic decides how large a dead letter may be
 	}
 	required := []kgo.Opt{
 		kgo.WithContext(ctx),

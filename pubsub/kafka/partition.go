@@ -29,11 +29,12 @@ type partition struct {
 	logEnd       int64 // as far as it is known
 
 	next      int64 // the offset after the last reached record, or noOffset
+	epoch     int32 // of the last reached record, or noEpoch
 	heads     map[int64]*record
 	keys      map[string]*keyQueue
 	held      []*keyQueue // their previous head is settled, but not committed
 	heldHeads int         // how many of those have a head
-	bytes     int         // of the reached records that are unsettled
+	bytes     int         // of the reached records that are unsettled, and of the held keys
 	movedAt   time.Time   // the latest fetch into an empty queue, or settling of a record
 
 	replay       *replay // nil when the range of the first checkpoint is read
@@ -50,8 +51,11 @@ type keyQueue struct {
 	records []*record
 }
 
+// size estimates the memory of the queue without its records. It is at most the size of one record.
+func (q *keyQueue) size() int { return recordOverhead + len(q.key) }
+
 func newPartition(id int32, c checkpoint, now time.Time) *partition {
-	p := &partition{id: id, next: c.offset(), fetchedAt: now, heads: map[int64]*record{}, keys: map[string]*keyQueue{}}
+	p := &partition{id: id, next: c.offset(), epoch: c.epoch, fetchedAt: now, heads: map[int64]*record{}, keys: map[string]*keyQueue{}}
 	p.version++ // the first commit stores Group.Start, and confirms the membership
 	if len(c.heads) > 0 {
 		p.replay = newReplay(c)
@@ -62,7 +66,8 @@ func newPartition(id int32, c checkpoint, now time.Time) *partition {
 // add takes the records of a fetch, of which there is at least one.
 func (p *partition) add(records []*record, logEnd int64, now time.Time) {
 	p.logEnd = logEnd
-	if p.replay != nil && logEnd < p.replay.checkpoint.end { // Kafka has lost records, and may use their offsets again
+	// Without epochs, only the end of the log can show that Kafka has lost records.
+	if p.replay != nil && p.replay.checkpoint.epoch == noEpoch && logEnd < p.replay.checkpoint.end {
 		p.replay = nil
 		p.version++
 	}
@@ -100,7 +105,7 @@ func (p *partition) reach() *record {
 	p.fetched = p.fetched[1:]
 	p.fetchedBytes -= r.size
 	unsettled := p.isUnsettled(r)
-	p.next = r.offset + 1
+	p.next, p.epoch = r.offset+1, r.epoch
 	p.version++
 	if !unsettled || r.isMarker {
 		return nil
@@ -155,6 +160,7 @@ func (p *partition) settle(r *record, now time.Time) {
 	q.records[0] = nil
 	q.records = q.records[1:]
 	p.held = append(p.held, q)
+	p.bytes += q.size()
 	if len(q.records) > 0 {
 		p.holdHead(q.records[0])
 	}
@@ -178,7 +184,7 @@ func (p *partition) checkpoint() (c checkpoint, held int) {
 	if p.isReplaying() {
 		return p.replay.checkpoint, 0
 	}
-	c = checkpoint{heads: make([]listedHead, 0, len(p.heads)), end: p.next}
+	c = checkpoint{heads: make([]listedHead, 0, len(p.heads)), end: p.next, epoch: p.epoch}
 	for _, r := range p.heads {
 		c.heads = append(c.heads, listHead(r))
 	}
@@ -189,6 +195,7 @@ func (p *partition) checkpoint() (c checkpoint, held int) {
 // release returns the heads of the first held keys, after a commit has allowed them to run.
 func (p *partition) release(held int) (heads []*record) {
 	for _, q := range p.held[:held] {
+		p.bytes -= q.size()
 		if len(q.records) == 0 {
 			delete(p.keys, q.key)
 		} else {

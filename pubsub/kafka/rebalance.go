@@ -54,7 +54,7 @@ func (m *member) onOffsetsFetched(ctx context.Context, _ *kgo.Client, response *
 	}
 	starts, err := m.findStarts(ctx, fresh)
 	for id, offset := range starts {
-		m.window.assign(id, checkpoint{end: offset})
+		m.window.assign(id, checkpoint{end: offset, epoch: noEpoch})
 	}
 	return err
 }
@@ -69,6 +69,7 @@ func (m *member) checkpointOf(p kmsg.OffsetFetchResponseTopicPartition) checkpoi
 		m.Logger.WarnContext(m.stopping, "kafka: ignoring the metadata of a commit, delivering all records from its offset on",
 			"reason", err, "partition", p.Partition, "offset", p.Offset)
 	}
+	c.epoch = p.LeaderEpoch
 	return c
 }
 

@@ -25,11 +25,18 @@ func Split(o pubsub.Offset) (partition int32, offset int64) {
 	return int32(o >> offsetBits), int64(o&(1<<offsetBits-1)) - 1
 }
 
+// Estimates of the memory that comes on top of keys and values.
+const (
+	recordOverhead = 200
+	headerOverhead = 48
+)
+
 // A record is a copy of a kgo.Record. The original would keep its whole response in memory.
 type record struct {
 	partition int32
 	isMarker  bool // it ends a transaction, and is no message
 	offset    int64
+	epoch     int32 // of the leader that has stored it
 	time      time.Time
 	key       string
 	value     []byte
@@ -45,9 +52,8 @@ type record struct {
 }
 
 func copyRecord(from *kgo.Record) *record {
-	const recordOverhead, headerOverhead = 200, 48
 	r := &record{
-		partition: from.Partition, isMarker: from.Attrs.IsControl(), offset: from.Offset, time: from.Timestamp,
+		partition: from.Partition, isMarker: from.Attrs.IsControl(), offset: from.Offset, epoch: from.LeaderEpoch, time: from.Timestamp,
 		key: string(from.Key), value: bytes.Clone(from.Value), headers: slices.Clone(from.Headers),
 		size: recordOverhead + len(from.Key) + len(from.Value),
 	}

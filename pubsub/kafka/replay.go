@@ -14,6 +14,9 @@ func newReplay(c checkpoint) *replay { return &replay{checkpoint: c, keys: map[s
 // retention or compaction has deleted it cannot, because any record may have the key of that head.
 func (p *replay) covers(r *record) bool {
 	c := p.checkpoint
+	if c.epoch != noEpoch && r.epoch > c.epoch { // it has taken the offset of a lost record
+		return false
+	}
 	return c.offset() <= r.offset && r.offset < c.end && r.offset <= c.offsetOf(p.seen)
 }
 

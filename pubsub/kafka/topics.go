@@ -13,8 +13,16 @@ import (
 )
 
 // findTopics checks that the topic and its dead-letter topic exist, and returns the ID of the first.
-func (m *member) findTopics(ctx context.Context) (id [16]byte, _ error) {
-	names := []string{m.topic, DeadLetterTopic(m.topic, m.Name)}
+func (m *member) findTopics(ctx context.Context) ([16]byte, error) {
+	topics, err := m.describeTopics(ctx, m.topic, DeadLetterTopic(m.topic, m.Name))
+	if err != nil {
+		return [16]byte{}, err
+	}
+	return topics[0].TopicID, nil
+}
+
+// describeTopics returns the metadata of topics in the order of their names.
+func (m *member) describeTopics(ctx context.Context, names ...string) (topics []kmsg.MetadataResponseTopic, _ error) {
 	request := kmsg.NewPtrMetadataRequest()
 	request.AllowAutoTopicCreation = false
 	for _, name := range names {
@@ -24,24 +32,23 @@ func (m *member) findTopics(ctx context.Context) (id [16]byte, _ error) {
 	defer cancel()
 	response, err := request.RequestWith(ctx, m.client)
 	if err != nil {
-		return id, fmt.Errorf("cannot look up the topics: %w", err)
+		return nil, fmt.Errorf("cannot look up the topics: %w", err)
 	}
 	for _, name := range names {
 		i := slices.IndexFunc(response.Topics, func(t kmsg.MetadataResponseTopic) bool { return t.Topic != nil && *t.Topic == name })
 		if i < 0 {
-			return id, fmt.Errorf("the broker says nothing about topic %s", name)
+			return nil, fmt.Errorf("the broker says nothing about topic %s", name)
 		}
 		t := response.Topics[i]
 		switch err := kerr.ErrorForCode(t.ErrorCode); {
 		case errors.Is(err, kerr.UnknownTopicOrPartition):
-			return id, fmt.Errorf("%w: topic %s must exist: %w", pubsub.ErrNotFound, name, err)
+			return nil, fmt.Errorf("%w: topic %s must exist: %w", pubsub.ErrNotFound, name, err)
 		case err != nil:
-			return id, fmt.Errorf("cannot look up topic %s: %w", name, err)
-		case name == m.topic:
-			id = t.TopicID
+			return nil, fmt.Errorf("cannot look up topic %s: %w", name, err)
 		}
+		topics = append(topics, t)
 	}
-	return id, nil
+	return topics, nil
 }
 
 // checkTopicsRemain ends the member if a topic is deleted. A request about a topic cannot tell,

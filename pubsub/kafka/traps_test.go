@@ -301,3 +301,65 @@ func TestAMemberThatIsRemovedDuringARebalanceReadsTheCommitsAgain(t *testing.T) 
 		require.NoError(t, first.Err())
 	})
 }
+
+// The cluster loses the records from offset 5 on while the group has no consumer. kfake cannot
+// truncate a log, so the test repeats the commit over a log that a new leader has continued.
+func TestOffsetsThatKafkaUsesAgainBetweenOwnersAreDelivered(t *testing.T) {
+	for _, head := range []int{-1, 2, 7} {
+		var commit kfake.GroupCommit
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			c.produce(numbered(0, 10, 10)...)
+			c.leaveUnsettled(func(n int) bool { return n == head })
+			commit = c.committed(0)
+		})
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			c.produce(numbered(0, 5, 10)...)
+			c.lostFrom.Store(5)
+			require.NoError(t, c.MoveTopicPartition(topic, 0, (c.LeaderFor(topic, 0)+1)%3))
+			c.produce(numbered(100, 8, 200)...)
+			c.commitWithEpoch(commit.Offset, commit.LeaderEpoch, commit.Metadata)
+			p := c.start(pubsub.Group{}, nil)
+			settle()
+			want := numbers(100, 8)
+			if head == 2 {
+				want = append([]int{2}, want...)
+			}
+			require.Equal(t, want, p.numbers(), "head %d", head)
+		})
+	}
+}
+
+func TestADeadLetterThatIsTooLargeHoldsUpOnlyItsKey(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		limitLetters := func(size string) {
+			request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+			request.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: deadTopic,
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "max.message.bytes", Value: &size}},
+			}}
+			_, err := request.RequestWith(t.Context(), c.client())
+			require.NoError(t, err)
+		}
+		limitLetters("10000")
+		records := numbered(0, 6, 3)
+		records[0].Value = fmt.Appendf(nil, "%-999900s", records[0].Value) // its letter exceeds the default of the client too
+		c.produce(records...)
+		p := c.start(pubsub.Group{Concurrent: 3}, func(ctx context.Context, m pubsub.Message) error {
+			if numberOf(m) < 3 {
+				return giveUp(ctx, m)
+			}
+			return nil
+		})
+		settle()
+		require.Equal(t, []int{4, 5}, p.sortedNumbers())
+		require.ErrorContains(t, p.Err(), "offset 0 of partition 0")
+		require.ErrorContains(t, p.Err(), "max.message.bytes")
+		require.Zero(t, c.committed(0).Offset)
+
+		limitLetters("2000000")
+		settle()
+		require.Equal(t, []int{3, 4, 5}, p.sortedNumbers())
+		require.NoError(t, p.Err())
+		require.Len(t, c.readAll(deadTopic), 3)
+	})
+}

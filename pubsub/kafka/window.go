@@ -38,8 +38,8 @@ type window struct {
 	isStarved     bool      // a handler is free, and no record may run
 
 	letters             []letter // not stored yet
-	storedLetters       int
-	droppedByPartitions int // by those that have left
+	deadLetters         int      // in their topic
+	droppedByPartitions int      // by those that have left
 }
 
 func newWindow(s settings, setPause func(partition int32, paused bool)) *window {

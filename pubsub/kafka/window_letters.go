@@ -45,7 +45,13 @@ func (w *window) lettersStored(letters []letter) {
 		}
 	}
 	w.letters = slices.DeleteFunc(w.letters, func(l letter) bool { return !l.exhausted })
-	w.storedLetters += len(letters)
+	w.deadLetters += len(letters)
 	w.changed.Announce()
 	wait.Wake(w.wakeExchange)
+}
+
+func (w *window) setDeadLetters(count int) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.deadLetters = count
 }

@@ -20,7 +20,7 @@ func (w *window) status() pubsub.Status {
 	leases := w.state.Status(w.clock(now))
 	s := pubsub.Status{
 		Leased: leases.Leased, Retrying: leases.Retrying, LastError: leases.LastError,
-		DeadLetters: w.storedLetters, Dropped: w.droppedByPartitions,
+		DeadLetters: w.deadLetters, Dropped: w.droppedByPartitions,
 	}
 	unsettled := 0
 	for _, p := range w.order {
