@@ -60,7 +60,7 @@ func (m *member) commitLoop(ctx context.Context) {
 // sendCommit does not use the commit functions of the client. Those wait while the group
 // rebalances, which takes a whole session after a crash, and all keys would wait with them.
 func (m *member) sendCommit(ctx context.Context, c commit, generation int32) error {
-	topic := kmsg.OffsetCommitRequestTopic{Topic: m.topic, TopicID: m.topicID}
+	topic := kmsg.OffsetCommitRequestTopic{Topic: m.topic, TopicID: m.topicIDs.records}
 	for _, part := range c.parts {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Partition, p.Offset = part.partition.id, part.checkpoint.offset()

@@ -39,10 +39,10 @@ func Consume(ctx context.Context, topic string, group pubsub.Group, handle pubsu
 	}
 	for ctx.Err() == nil {
 		err := runMember(ctx, s)
-		if !errors.Is(err, errExpelled) {
+		if !errors.Is(err, errExpelled) && !errors.Is(err, errNewLetterTopic) {
 			return err
 		}
-		s.Logger.WarnContext(ctx, "kafka: the group has removed this consumer, joining again")
+		s.Logger.WarnContext(ctx, "kafka: joining the group again", "reason", err)
 	}
 	return contexterror.Of(ctx)
 }

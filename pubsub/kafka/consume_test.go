@@ -124,7 +124,7 @@ func TestARestartDeliversExactlyTheUnsettledRecords(t *testing.T) {
 func TestDeliveriesCountAcrossOwnersUntilADeadLetter(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		records := numbered(0, 2, 1)
-		records[0].Headers = []kgo.RecordHeader{{Key: "h", Value: []byte("v")}}
+		records[0].Headers = []kgo.RecordHeader{{Key: "h", Value: []byte("v")}, {Key: "parley.reason", Value: []byte("an earlier death")}}
 		c.produce(records...)
 		var deliveries []int
 		var p *process

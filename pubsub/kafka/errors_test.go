@@ -254,3 +254,18 @@ func selfSigned(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	roots.AddCert(parsed)
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, roots
 }
+
+func TestTheDeadLetterTopicCanBeCreatedAgain(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 1, 1)...)
+		p := c.start(pubsub.Group{}, giveUp)
+		settle()
+		require.NoError(t, c.DeleteTopic(deadTopic))
+		require.NoError(t, c.CreateTopic(deadTopic, 1, nil))
+		c.produce(numbered(1, 1, 1)...)
+		time.Sleep(time.Minute)
+		require.NoError(t, p.Err())
+		require.Len(t, c.readAll(deadTopic), 1)
+		require.EqualValues(t, 2, c.committed(0).Offset)
+	})
+}

@@ -25,17 +25,8 @@ func (m *member) fetchLoop(ctx context.Context) {
 }
 
 func (m *member) takeFetch(f kgo.FetchTopicPartition) {
-	if n := len(f.Records); n > 0 {
-		if f.Partition > maxPartition || f.Records[n-1].Offset > maxOffset {
-			m.fail(fmt.Errorf("%w: offset %d of partition %d: the limits are %d and %d",
-				pubsub.ErrInvalid, f.Records[n-1].Offset, f.Partition, int64(maxOffset), maxPartition))
-			return
-		}
-		records := make([]*record, n)
-		for i, r := range f.Records {
-			records[i] = copyRecord(r)
-		}
-		m.window.add(f.Partition, records, f.HighWatermark)
+	if len(f.Records) > 0 {
+		m.takeRecords(f.FetchPartition)
 	}
 	session, isSession := errors.AsType[*kgo.ErrGroupSession](f.Err)
 	loss, isLoss := errors.AsType[*kgo.ErrDataLoss](f.Err)
@@ -48,5 +39,25 @@ func (m *member) takeFetch(f kgo.FetchTopicPartition) {
 		m.report(fetchProblem(f.Partition), fmt.Errorf("cannot read partition %d of topic %s: %w", f.Partition, m.topic, f.Err))
 	default:
 		m.problems.set(fetchProblem(f.Partition), nil)
+	}
+}
+
+func (m *member) takeRecords(f kgo.FetchPartition) {
+	first, last := f.Records[0].Offset, f.Records[len(f.Records)-1].Offset
+	if f.Partition > maxPartition || last > maxOffset {
+		m.fail(fmt.Errorf("%w: offset %d of partition %d: the limits are %d and %d",
+			pubsub.ErrInvalid, last, f.Partition, int64(maxOffset), maxPartition))
+		return
+	}
+	records := make([]*record, len(f.Records))
+	for i, r := range f.Records {
+		records[i] = copyRecord(r)
+	}
+	dropped, wentBack := m.window.add(f.Partition, records, f.LogStartOffset, f.HighWatermark)
+	if dropped > 0 {
+		m.Logger.WarnContext(m.stopping, "kafka: retention has deleted records before they were read", "partition", f.Partition, "offsets", dropped)
+	}
+	if wentBack {
+		m.Logger.WarnContext(m.stopping, "kafka: reading a partition again, because it no longer has the position of the group", "partition", f.Partition, "offset", first)
 	}
 }

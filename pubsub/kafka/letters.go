@@ -109,11 +109,15 @@ func (l letter) toRecord(topic string) *kgo.Record {
 	if l.key != "" {
 		r.Key = []byte(l.key)
 	}
-	r.Headers = slices.Concat(l.headers, []kgo.RecordHeader{
+	added := []kgo.RecordHeader{
 		{Key: "parley.reason", Value: []byte(l.reason)},
 		{Key: "parley.partition", Value: strconv.AppendInt(nil, int64(l.partition), 10)},
 		{Key: "parley.offset", Value: strconv.AppendInt(nil, l.offset, 10)},
 		{Key: "parley.deliveries", Value: strconv.AppendInt(nil, int64(l.lastDelivery), 10)},
+	}
+	kept := slices.DeleteFunc(slices.Clone(l.headers), func(h kgo.RecordHeader) bool { // a redelivered letter has them already
+		return slices.ContainsFunc(added, func(a kgo.RecordHeader) bool { return a.Key == h.Key })
 	})
+	r.Headers = slices.Concat(kept, added)
 	return r
 }

@@ -27,7 +27,7 @@ type member struct {
 	client   *kgo.Client
 	window   *window
 	problems *problems
-	topicID  [16]byte // zero before Kafka 2.8
+	topicIDs topicIDs
 
 	recheckTopics chan struct{}
 	stopping      context.Context // ends with the context of Consume, or with the first failure
@@ -106,13 +106,13 @@ func (m *member) leave(ctx context.Context) error {
 // awaitTopics waits until Kafka confirms that both topics exist.
 func (m *member) awaitTopics() error {
 	for {
-		id, err := m.findTopics(m.stopping)
+		ids, err := m.findTopics(m.stopping)
 		if m.stopping.Err() != nil {
 			return errors.Join(contexterror.Of(m.stopping), m.problems.err())
 		}
 		m.report(topicsProblem, err)
 		if err == nil {
-			m.topicID = id
+			m.topicIDs = ids
 			return nil
 		}
 		_ = wait.Sleep(m.stopping, retryPause) // the next round notices the end

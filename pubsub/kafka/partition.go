@@ -26,6 +26,7 @@ type partition struct {
 	fetched      []*record // not reached yet
 	fetchedBytes int
 	fetchedAt    time.Time
+	fetchedTo    int64 // the offset after the last fetched record, or noOffset
 	logEnd       int64 // as far as it is known
 
 	next      int64 // the offset after the last reached record, or noOffset
@@ -39,7 +40,7 @@ type partition struct {
 
 	replay       *replay // nil when the range of the first checkpoint is read
 	replayGaveUp bool    // commits no longer wait for that
-	dropped      int     // heads that the replay has not found
+	dropped      int     // heads that the replay has not found, and offsets deleted before their fetch
 
 	version, committed uint64 // they differ if the checkpoint has changed since the last commit
 	paused, leaving    bool
@@ -55,12 +56,27 @@ type keyQueue struct {
 func (q *keyQueue) size() int { return recordOverhead + len(q.key) }
 
 func newPartition(id int32, c checkpoint, now time.Time) *partition {
-	p := &partition{id: id, next: c.offset(), epoch: c.epoch, fetchedAt: now, heads: map[int64]*record{}, keys: map[string]*keyQueue{}}
+	p := &partition{id: id, fetchedTo: c.offset(), next: c.offset(), epoch: c.epoch, fetchedAt: now, heads: map[int64]*record{}, keys: map[string]*keyQueue{}}
 	p.version++ // the first commit stores Group.Start, and confirms the membership
 	if len(c.heads) > 0 {
 		p.replay = newReplay(c)
 	}
 	return p
+}
+
+// noteJump takes the first offset of a fetch before add does. It returns how many offsets retention
+// has deleted before they were read, and whether the fetch has gone back.
+func (p *partition) noteJump(first, logStart int64) (dropped int, wentBack bool) {
+	if p.fetchedTo == noOffset {
+		return 0, false
+	}
+	unread := p.fetchedTo
+	if p.replay != nil { // it counts the heads in its range
+		unread = max(unread, p.replay.checkpoint.end)
+	}
+	dropped = int(max(min(first, logStart)-unread, 0))
+	p.dropped += dropped
+	return dropped, first < p.fetchedTo
 }
 
 // add takes the records of a fetch, of which there is at least one.
@@ -78,7 +94,7 @@ func (p *partition) add(records []*record, logEnd int64, now time.Time) {
 		p.movedAt = now
 	}
 	p.fetched = append(p.fetched, records...)
-	p.fetchedAt = now
+	p.fetchedAt, p.fetchedTo = now, records[len(records)-1].offset+1
 	for _, r := range records {
 		p.fetchedBytes += r.size
 	}

@@ -12,13 +12,20 @@ import (
 	"github.com/parley-go/parley/pubsub"
 )
 
-// findTopics checks that the topic and its dead-letter topic exist, and returns the ID of the first.
-func (m *member) findTopics(ctx context.Context) ([16]byte, error) {
+// errNewLetterTopic ends a member whose dead-letter topic was deleted and created again. A client
+// keeps the ID of the old one.
+var errNewLetterTopic = errors.New("kafka: the dead-letter topic was created again")
+
+// topicIDs tell topics from earlier ones with the same names. They are zero before Kafka 2.8.
+type topicIDs struct{ records, letters [16]byte }
+
+// findTopics checks that the topic and its dead-letter topic exist.
+func (m *member) findTopics(ctx context.Context) (topicIDs, error) {
 	topics, err := m.describeTopics(ctx, m.topic, DeadLetterTopic(m.topic, m.Name))
 	if err != nil {
-		return [16]byte{}, err
+		return topicIDs{}, err
 	}
-	return topics[0].TopicID, nil
+	return topicIDs{records: topics[0].TopicID, letters: topics[1].TopicID}, nil
 }
 
 // describeTopics returns the metadata of topics in the order of their names.
@@ -54,9 +61,14 @@ func (m *member) describeTopics(ctx context.Context, names ...string) (topics []
 // checkTopicsRemain ends the member if a topic is deleted. A request about a topic cannot tell,
 // because a broker gives the same error for a partition that has moved away.
 func (m *member) checkTopicsRemain(ctx context.Context) {
-	id, err := m.findTopics(ctx)
-	if err == nil && id != m.topicID && m.topicID != [16]byte{} {
-		err = fmt.Errorf("%w: topic %s was deleted and created again", pubsub.ErrNotFound, m.topic)
+	ids, err := m.findTopics(ctx)
+	switch {
+	case err != nil:
+		m.failIfPermanent(err)
+	case m.topicIDs == topicIDs{}: // the broker has no IDs to compare
+	case ids.records != m.topicIDs.records:
+		m.fail(fmt.Errorf("kafka: %w: topic %s was deleted and created again", pubsub.ErrNotFound, m.topic))
+	case ids.letters != m.topicIDs.letters:
+		m.fail(errNewLetterTopic)
 	}
-	m.failIfPermanent(err)
 }

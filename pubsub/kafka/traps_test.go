@@ -40,6 +40,22 @@ func TestRecordsBehindAHeadThatRetentionDeletesAreDelivered(t *testing.T) {
 	})
 }
 
+func TestRecordsThatRetentionDeletesBeforeTheyAreReadCountAsDropped(t *testing.T) {
+	for head, dropped := range map[int]int{-1: 3, 1: 4} {
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			c.produce(numbered(0, 4, 10)...)
+			c.leaveUnsettled(func(n int) bool { return n == head })
+			c.produce(numbered(4, 4, 10)...)
+			require.NoError(t, c.DeleteRecords(topic, 0, 7))
+			p := c.start(pubsub.Group{}, nil)
+			settle()
+			require.Equal(t, []int{7}, p.numbers())
+			require.Equal(t, dropped, p.Status().Dropped)
+			require.Contains(t, p.logged(), "retention has deleted records")
+		})
+	}
+}
+
 func TestRecordsBehindAHeadThatCompactionDeletesAreDelivered(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		require.NoError(t, c.DeleteTopic(topic))
@@ -115,6 +131,7 @@ func TestACommitBeyondTheEndOfTheLogSkipsNoRecord(t *testing.T) {
 			settle()
 			require.Equal(t, numbers(0, 10), p.numbers())
 			require.EqualValues(t, 10, c.committed(0).Offset)
+			require.Equal(t, lost.offset() > 0, strings.Contains(p.logged(), "reading a partition again"))
 		})
 	}
 }

@@ -98,20 +98,22 @@ func (w *window) partitionIDs() (ids []int32) {
 	return ids
 }
 
-// add takes the records of a fetch, of which there is at least one.
-func (w *window) add(id int32, records []*record, logEnd int64) {
+// add takes the records of a fetch, of which there is at least one. Its results are those of noteJump.
+func (w *window) add(id int32, records []*record, logStart, logEnd int64) (dropped int, wentBack bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p := w.partitions[id]
 	if p == nil {
-		return
+		return 0, false
 	}
 	if p.next == noOffset {
 		wait.Wake(w.wakeCommitter)
 	}
+	dropped, wentBack = p.noteJump(records[0].offset, logStart)
 	p.add(records, logEnd, time.Now())
 	w.updatePause(p)
 	wait.Wake(w.wakeExchange)
+	return dropped, wentBack
 }
 
 // setLogEnds takes the ends of some partitions, which may be older than those of the latest fetch.
