@@ -269,3 +269,32 @@ func TestTheDeadLetterTopicCanBeCreatedAgain(t *testing.T) {
 		require.EqualValues(t, 2, c.committed(0).Offset)
 	})
 }
+
+func TestTheProblemOfAFetchEndsWithoutANewRecord(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.fetchDelay.Store(int64(50 * time.Millisecond))
+		c.produce(numbered(0, 1, 1)...)
+		p := c.start(pubsub.Group{}, nil, kgo.DisableFetchSessions())
+		settle()
+		fault := c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: topic, Err: kerr.UnknownServerError, Count: -1})
+		time.Sleep(5 * time.Second)
+		require.ErrorIs(t, p.Err(), kerr.UnknownServerError)
+		fault.Remove()
+		time.Sleep(time.Minute)
+		require.NoError(t, p.Err())
+	})
+}
+
+func TestTheProblemOfAWholeTopicEnds(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 1, 1)...)
+		p := c.start(pubsub.Group{}, nil, kgo.MetadataMaxAge(5*time.Second))
+		settle()
+		fault := c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Metadata}, Topic: topic, Err: kerr.UnknownServerError, Count: -1})
+		settle()
+		require.ErrorIs(t, p.Err(), kerr.UnknownServerError)
+		fault.Remove()
+		time.Sleep(time.Minute)
+		require.NoError(t, p.Err())
+	})
+}

@@ -4,11 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/parley-go/parley/pubsub"
 )
+
+// wholeTopic is the partition that the client names for an error of all partitions.
+const wholeTopic = -1
 
 // fetchLoop moves records from the client into the window. It never waits for handlers, because
 // each poll holds up rebalances. The window pauses the partitions that have enough records.
@@ -35,6 +39,8 @@ func (m *member) takeFetch(f kgo.FetchTopicPartition) {
 		m.report(groupProblem, fmt.Errorf("cannot be a member of group %s: %w", m.Name, session.Err))
 	case isLoss:
 		m.Logger.WarnContext(m.stopping, "kafka: the cluster has lost records", "error", loss)
+	case f.Err != nil && f.Partition == wholeTopic:
+		m.report(fetchProblem(wholeTopic), fmt.Errorf("cannot read topic %s: %w", m.topic, f.Err))
 	case f.Err != nil:
 		m.report(fetchProblem(f.Partition), fmt.Errorf("cannot read partition %d of topic %s: %w", f.Partition, m.topic, f.Err))
 	default:
@@ -59,5 +65,20 @@ func (m *member) takeRecords(f kgo.FetchPartition) {
 	}
 	if wentBack {
 		m.Logger.WarnContext(m.stopping, "kafka: reading a partition again, because it no longer has the position of the group", "partition", f.Partition, "offset", first)
+	}
+}
+
+// endFetchProblems ends the problems that have not come again and hold up no record. The client
+// does not report a fetch without records, nor the end of an error of the whole topic.
+func (m *member) endFetchProblems(ids []int32) {
+	end := func(about subject, affected ...int32) {
+		seen := m.problems.lastSeen(about)
+		if time.Since(seen) >= logEndInterval && m.window.needNoFetch(affected, seen) {
+			m.problems.set(about, nil)
+		}
+	}
+	end(fetchProblem(wholeTopic), ids...)
+	for _, id := range ids {
+		end(fetchProblem(id), id)
 	}
 }

@@ -92,14 +92,13 @@ func (m *member) countLetters(ctx context.Context) {
 	for _, p := range topics[0].Partitions {
 		ids = append(ids, p.Partition)
 	}
-	starts, startErr := m.listOffsets(ctx, name, ids, atLogStart, readUncommitted)
-	ends, endErr := m.listOffsets(ctx, name, ids, atLogEnd, readUncommitted)
-	if startErr != nil || endErr != nil {
+	starts, ends, err := m.findBounds(ctx, name, ids)
+	if err != nil {
 		return
 	}
 	count := 0
 	for id, end := range ends {
-		count += int(end - starts[id])
+		count += int(max(end-starts[id], 0))
 	}
 	m.window.setDeadLetters(count)
 }

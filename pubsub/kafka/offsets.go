@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -31,16 +32,27 @@ const (
 func (m *member) logEndLoop(ctx context.Context) {
 	m.countLetters(ctx)
 	for wait.Slept(ctx, logEndInterval) {
-		requestCtx, cancel := context.WithTimeout(ctx, logEndInterval)
-		ends, err := m.listOffsets(requestCtx, m.topic, m.window.partitionIDs(), atLogEnd, readUncommitted)
-		cancel()
+		ids := m.window.partitionIDs()
+		starts, ends, err := m.findBounds(ctx, m.topic, ids)
 		if ctx.Err() != nil {
 			return
 		}
-		m.window.setLogEnds(ends)
+		m.window.setBounds(starts, ends)
 		m.report(leaderProblem, err)
+		if err == nil {
+			m.endFetchProblems(ids)
+		}
 		m.countLetters(ctx)
 	}
+}
+
+// findBounds returns where partitions begin and end, and the error of one of those that have failed.
+func (m *member) findBounds(ctx context.Context, name string, ids []int32) (starts, ends map[int32]int64, _ error) {
+	ctx, cancel := context.WithTimeout(ctx, logEndInterval)
+	defer cancel()
+	ends, endErr := m.listOffsets(ctx, name, ids, atLogEnd, readUncommitted)
+	starts, startErr := m.listOffsets(ctx, name, ids, atLogStart, readUncommitted)
+	return starts, ends, cmp.Or(endErr, startErr)
 }
 
 // findStarts returns where partitions without a commit begin. A Since becomes an offset at once, so

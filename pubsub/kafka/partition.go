@@ -23,11 +23,11 @@ const (
 type partition struct {
 	id int32
 
-	fetched      []*record // not reached yet
-	fetchedBytes int
-	fetchedAt    time.Time
-	fetchedTo    int64 // the offset after the last fetched record, or noOffset
-	logEnd       int64 // as far as it is known
+	fetched          []*record // not reached yet
+	fetchedBytes     int
+	fetchedAt        time.Time
+	fetchedTo        int64 // the offset after the last fetched record, or noOffset
+	logStart, logEnd int64 // as far as they are known
 
 	next      int64 // the offset after the last reached record, or noOffset
 	epoch     int32 // of the last reached record, or noEpoch
@@ -228,7 +228,8 @@ func (p *partition) unreached() int {
 	if p.next == noOffset {
 		return 0
 	}
-	return int(max(p.logEnd-p.next, 0))
+	deleted := max(p.logStart-p.fetchedTo, 0)
+	return int(max(p.logEnd-p.next-deleted, 0))
 }
 
 // needsCommit reports whether a commit would store anything new.

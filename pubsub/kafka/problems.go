@@ -79,6 +79,13 @@ func (p *problems) get(about subject) error {
 	return p.current[about].err
 }
 
+// lastSeen returns when the problem of a subject was last set, or the zero time.
+func (p *problems) lastSeen(about subject) time.Time {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.current[about].seen
+}
+
 // expire forgets the brokers to which the client no longer tries to connect.
 func (p *problems) expire() {
 	p.mu.Lock()

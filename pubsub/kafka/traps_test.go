@@ -56,6 +56,17 @@ func TestRecordsThatRetentionDeletesBeforeTheyAreReadCountAsDropped(t *testing.T
 	}
 }
 
+func TestRecordsThatRetentionHasDeletedDoNotCountAsWaiting(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 4, 4)...)
+		c.leaveUnsettled(always)
+		require.NoError(t, c.DeleteRecords(topic, 0, 4))
+		p := c.start(pubsub.Group{}, nil)
+		time.Sleep(time.Minute)
+		require.Zero(t, p.Status().Waiting)
+	})
+}
+
 func TestRecordsBehindAHeadThatCompactionDeletesAreDelivered(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		require.NoError(t, c.DeleteTopic(topic))

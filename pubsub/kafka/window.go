@@ -116,13 +116,25 @@ func (w *window) add(id int32, records []*record, logStart, logEnd int64) (dropp
 	return dropped, wentBack
 }
 
-// setLogEnds takes the ends of some partitions, which may be older than those of the latest fetch.
-func (w *window) setLogEnds(ends map[int32]int64) {
+// setBounds takes the bounds of some partitions, which may be older than those of the latest fetch.
+func (w *window) setBounds(starts, ends map[int32]int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.order {
+		p.logStart = starts[p.id]
 		p.logEnd = max(p.logEnd, ends[p.id])
 	}
+}
+
+// needNoFetch reports whether each of some partitions has had records after a time, or lacks none.
+func (w *window) needNoFetch(ids []int32, after time.Time) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	all := true
+	w.each(ids, func(p *partition) {
+		all = all && (p.fetchedAt.After(after) || max(p.fetchedTo, p.logStart) >= p.logEnd)
+	})
+	return all
 }
 
 func (w *window) updatePause(p *partition) {
