@@ -298,3 +298,17 @@ func TestTheProblemOfAWholeTopicEnds(t *testing.T) {
 		require.NoError(t, p.Err())
 	})
 }
+
+func TestAMonitorServesOneCallAtATime(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		first := c.start(pubsub.Group{}, nil)
+		settle()
+		require.ErrorIs(t, c.start(pubsub.Group{}, nil, first.Option()).result(t), pubsub.ErrInvalid)
+		require.NoError(t, first.Err())
+
+		require.ErrorIs(t, first.stop(), context.Canceled)
+		c.start(pubsub.Group{}, nil, first.Option())
+		settle()
+		require.NoError(t, first.Err())
+	})
+}

@@ -42,8 +42,13 @@ func runMember(ctx context.Context, s settings) error {
 	m.window = newWindow(s, m.setPause)
 	m.stopping, m.stop = context.WithCancel(ctx)
 	defer m.stop()
-	s.showInMonitors(m.window, m.problems)
-	defer s.showInMonitors(nil, nil)
+	for _, monitor := range s.monitors() {
+		attached := monitor.attach(s, m.window, m.problems)
+		if !attached {
+			return fmt.Errorf("%w: another call of Consume is using the Monitor: give each call its own", pubsub.ErrInvalid)
+		}
+		defer monitor.detach()
+	}
 
 	clientCtx, cancelClient := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelClient()

@@ -21,7 +21,8 @@ type Monitor struct {
 
 var errNotRunning = errors.New("kafka: Consume is not running")
 
-// Option returns the option that connects the monitor to a call of Consume.
+// Option returns the option that connects the monitor to a call of Consume. Consume returns
+// pubsub.ErrInvalid if another call is using the monitor.
 func (m *Monitor) Option() kgo.Opt { return monitorOption{kgo.WithHooks(), m} }
 
 // A monitorOption means nothing to the client.
@@ -73,17 +74,29 @@ func (m *Monitor) parts() (*window, *problems) {
 	return m.window, m.problems
 }
 
-func (m *Monitor) show(s settings, w *window, p *problems) {
+// attach makes the monitor show a member, and reports false if it shows another one.
+func (m *Monitor) attach(s settings, w *window, p *problems) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.window != nil && m.window != w {
+		return false
+	}
 	m.topic, m.group, m.window, m.problems = s.topic, s.Name, w, p
+	return true
 }
 
-// showInMonitors makes the monitors among the options show a member, or with nil that there is none.
-func (s settings) showInMonitors(w *window, p *problems) {
+func (m *Monitor) detach() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.window, m.problems = nil, nil
+}
+
+// monitors returns the monitors among the options.
+func (s settings) monitors() (all []*Monitor) {
 	for _, opt := range s.opts {
 		if opt, ok := opt.(monitorOption); ok {
-			opt.monitor.show(s, w, p)
+			all = append(all, opt.monitor)
 		}
 	}
+	return all
 }
