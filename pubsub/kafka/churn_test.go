@@ -148,6 +148,7 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 func awaitEnd(t *testing.T, c *cluster, l *ledger, processes []*process) {
 	isBusy := func(p *process) bool { return p.Status().Unsettled() > 0 || p.Err() != nil }
 	deadline, regularAt := time.Now().Add(20*time.Minute), time.Now()
+	var generation int32
 	for l.count() < churnRecords || slices.ContainsFunc(processes, isBusy) {
 		if time.Now().After(deadline) {
 			for _, p := range processes {
@@ -158,6 +159,9 @@ func awaitEnd(t *testing.T, c *cluster, l *ledger, processes []*process) {
 		info := c.GroupInfo(groupName)
 		if info.State != "PreparingRebalance" && len(info.Members) <= len(processes) {
 			regularAt = time.Now()
+		}
+		if info.Epoch != generation { // endless rebalances are no fault of kfake, and must fail the test
+			generation, regularAt = info.Epoch, time.Now()
 		}
 		if time.Since(regularAt) > 2*rebalanceLimit {
 			t.Logf("kfake is stuck in state %s with %d members", info.State, len(info.Members))

@@ -43,8 +43,8 @@ func (m *Monitor) Subscription() (topic, group string) {
 // Waiting counts offsets, so it includes gaps, and it can be 10 s old. Oldest is the fetched and
 // unsettled record with the earliest time. DeadLetters is the number of records in the dead-letter
 // topic, for the whole group, and can be 10 s old too. Dropped counts from when the consumer's
-// client has started. Consumers is 1 while it is a member of the group. WindowFull is also true if
-// a partition has stopped.
+// client has started, and leaves out deleted records that waited behind another of their key.
+// Consumers is 1 while it is a member of the group. WindowFull is also true if a partition has stopped.
 func (m *Monitor) Status() pubsub.Status {
 	window, problems := m.parts()
 	if window == nil {
