@@ -16,11 +16,12 @@ import (
 	"os"
 	"runtime"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 )
 
 // A cluster is a group of three nodes in this process.
@@ -72,7 +73,7 @@ func (m *machine) apply(command []byte) uint64 {
 }
 
 // BenchmarkPropose has callers on the leader, each of which waits for its command before it
-// proposes the next. The size is that of a command, in bytes.
+// proposes the next. The size is that of a command, in bytes. A run lasts one second.
 func BenchmarkPropose(b *testing.B) {
 	for _, store := range []string{"memory", "disk"} {
 		for _, size := range []int{16, 1 << 10} {
@@ -87,64 +88,68 @@ func BenchmarkPropose(b *testing.B) {
 	}
 }
 
-// propose runs the callers until they have proposed b.N commands. The processor time is
-// that of the whole process.
+// propose measures runs of a fixed time. A number of commands that package testing chooses can be so
+// small that one pause decides the result. The processor time is that of the whole process.
 func propose(b *testing.B, i impl, disk bool, size, callers int) {
-	c := start(b, i, disk)
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
-	defer cancel()
-	work := func(tickets *atomic.Int64, samples *[]time.Duration) {
-		command := make([]byte, size)
-		for tickets.Add(-1) >= 0 {
-			began := time.Now()
-			if err := c.Propose(ctx, command); err != nil {
-				b.Error(err)
-				return
-			}
-			if samples != nil {
-				*samples = append(*samples, time.Since(began))
-			}
-		}
-	}
-	run := func(n int, samples [][]time.Duration) {
-		var tickets atomic.Int64
-		tickets.Store(int64(n))
-		var group sync.WaitGroup
-		for k := range callers {
-			group.Go(func() {
-				if samples == nil {
-					work(&tickets, nil)
-				} else {
-					work(&tickets, &samples[k])
-				}
-			})
-		}
-		group.Wait()
-	}
-	warm := min(20*callers, 20_000)
+	runTime := time.Second
 	if testing.Short() {
-		warm = callers
+		runTime = 10 * time.Millisecond
 	}
-	run(warm, nil)
-	b.ReportAllocs()
-	samples := make([][]time.Duration, callers)
-	for k := range samples {
-		samples[k] = make([]time.Duration, 0, 2*b.N/callers+16)
-	}
+	c := start(b, i, disk)
+	proposeFor(b, c, runTime/5, size, callers) // warms up
 	runtime.GC()
+	var latencies []time.Duration
+	var before, after runtime.MemStats
+	inTime := 0
+	runtime.ReadMemStats(&before)
 	cpu := processorTime()
-	b.ResetTimer()
-	run(b.N, samples)
-	b.StopTimer()
+	for b.Loop() {
+		samples, applied := proposeFor(b, c, runTime, size, callers)
+		latencies = append(latencies, samples...)
+		inTime += applied
+	}
 	cpu = processorTime() - cpu
-	all := slices.Concat(samples...)
-	slices.Sort(all)
-	n := float64(b.N)
+	runtime.ReadMemStats(&after)
+	slices.Sort(latencies)
+	n := len(latencies)
 	b.ReportMetric(0, "ns/op") // op/s is easier to read
-	b.ReportMetric(n/b.Elapsed().Seconds(), "op/s")
-	b.ReportMetric(float64(all[len(all)/2])/1e3, "p50-µs")
-	b.ReportMetric(float64(all[len(all)*99/100])/1e3, "p99-µs")
-	b.ReportMetric(float64(cpu)/1e3/n, "cpu-µs/op")
+	b.ReportMetric(float64(inTime)/runTime.Seconds()/float64(b.N), "op/s")
+	b.ReportMetric(float64(latencies[n/2])/1e3, "p50-µs")
+	b.ReportMetric(float64(latencies[n*99/100])/1e3, "p99-µs")
+	b.ReportMetric(float64(cpu)/1e3/float64(n), "cpu-µs/op")
+	b.ReportMetric(float64((after.Mallocs-before.Mallocs)/uint64(n)), "allocs/op")
+	b.ReportMetric(float64((after.TotalAlloc-before.TotalAlloc)/uint64(n)), "B/op")
+}
+
+// proposeFor runs the callers for a time. It returns the latencies of all commands, and how many
+// commands were applied within that time.
+func proposeFor(b *testing.B, c cluster, runTime time.Duration, size, callers int) (latencies []time.Duration, applied int) {
+	ctx, cancel := context.WithTimeout(b.Context(), 5*time.Minute)
+	defer cancel()
+	end := time.Now().Add(runTime)
+	samples := make([][]time.Duration, callers)
+	var group errgroup.Group
+	for k := range callers {
+		group.Go(func() error {
+			command := make([]byte, size)
+			for {
+				began := time.Now()
+				if err := c.Propose(ctx, command); err != nil {
+					return err
+				}
+				now := time.Now()
+				samples[k] = append(samples[k], now.Sub(began))
+				if now.After(end) {
+					return nil
+				}
+			}
+		})
+	}
+	if err := group.Wait(); err != nil {
+		b.Fatal(err)
+	}
+	latencies = slices.Concat(samples...)
+	return latencies, len(latencies) - callers // the last command of each caller ends too late
 }
 
 // BenchmarkFailover measures the time from the end of a leader to the next command that
