@@ -40,4 +40,5 @@ func TestTheFrontPageRepeatsTheHeadlines(t *testing.T) {
 func TestFoldersOfOtherModulesAreLeftOut(t *testing.T) {
 	require.Contains(t, benchFolders(), "raft")
 	require.NotContains(t, benchFolders(), "pbft")
+	require.NotContains(t, benchFolders(), "internal")
 }

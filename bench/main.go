@@ -61,7 +61,7 @@ func benchFolders() (folders []string) {
 	entries, _ := os.ReadDir(".")
 	for _, e := range entries {
 		_, err := os.Stat(filepath.Join(e.Name(), "go.mod"))
-		if e.IsDir() && e.Name() != "testdata" && errors.Is(err, fs.ErrNotExist) {
+		if e.IsDir() && e.Name() != "testdata" && e.Name() != "internal" && errors.Is(err, fs.ErrNotExist) {
 			folders = append(folders, e.Name())
 		}
 	}

@@ -9,13 +9,12 @@ import (
 	"net/http/httptest"
 	"strings"
 	"sync"
-	"syscall"
 	"testing"
-	"time"
 
 	"github.com/golang/groupcache"
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/bench/internal/processor"
 	"github.com/parley-go/parley/cache"
 	"github.com/parley-go/parley/transport/tcp"
 )
@@ -34,9 +33,9 @@ func BenchmarkHitOnTheOwner(b *testing.B) {
 
 func measureRemote(b *testing.B, callers int, get getFunc) {
 	keys := loadKeys(b, get)
-	before := processorTime(b)
+	before := processor.Time(b)
 	readInParallel(b, callers, get, keys)
-	b.ReportMetric(float64((processorTime(b)-before).Microseconds())/float64(b.N), "cpu-µs/op")
+	b.ReportMetric(float64((processor.Time(b)-before).Microseconds())/float64(b.N), "cpu-µs/op")
 }
 
 // readInParallel gives each caller keys of its own, so that no two share a fetch.
@@ -54,12 +53,6 @@ func readInParallel(b *testing.B, callers int, get getFunc, keys [4096]string) {
 		})
 	}
 	all.Wait()
-}
-
-func processorTime(b *testing.B) time.Duration {
-	var usage syscall.Rusage
-	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 func neverLoad(context.Context, string) ([]byte, error) {

@@ -19,7 +19,6 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
@@ -28,6 +27,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/parley-go/parley/bench/internal/processor"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/pubsub/kafka"
 )
@@ -118,7 +118,7 @@ func (c *cluster) measure(b *testing.B, consume consumer, work time.Duration) (t
 		var began time.Time
 		var handled atomic.Int64
 		c.commits.Store(0)
-		before := processorTime(b)
+		before := processor.Time(b)
 		err := consume(ctx, c.brokers, group, func() {
 			first.Do(func() { began = time.Now() })
 			time.Sleep(work)
@@ -127,7 +127,7 @@ func (c *cluster) measure(b *testing.B, consume consumer, work time.Duration) (t
 				stop()
 			}
 		})
-		total.processor += processorTime(b) - before
+		total.processor += processor.Time(b) - before
 		stop()
 		require.ErrorIs(b, err, context.Canceled)
 		require.Equal(b, c.records, handled.Load())
@@ -136,12 +136,6 @@ func (c *cluster) measure(b *testing.B, consume consumer, work time.Duration) (t
 	}
 	b.ReportMetric(0, "ns/op")
 	return total
-}
-
-func processorTime(b *testing.B) time.Duration {
-	var usage syscall.Rusage
-	require.NoError(b, syscall.Getrusage(syscall.RUSAGE_SELF, &usage))
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 func consumeWithParley(ctx context.Context, brokers kgo.Opt, group string, handle func()) error {

@@ -17,11 +17,12 @@ import (
 	"runtime"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
 
 	"golang.org/x/sync/errgroup"
+
+	"github.com/parley-go/parley/bench/internal/processor"
 )
 
 // A cluster is a group of three nodes in this process.
@@ -102,13 +103,13 @@ func propose(b *testing.B, i impl, disk bool, size, callers int) {
 	var before, after runtime.MemStats
 	inTime := 0
 	runtime.ReadMemStats(&before)
-	cpu := processorTime()
+	cpu := processor.Time(b)
 	for b.Loop() {
 		samples, applied := proposeFor(b, c, runTime, size, callers)
 		latencies = append(latencies, samples...)
 		inTime += applied
 	}
-	cpu = processorTime() - cpu
+	cpu = processor.Time(b) - cpu
 	runtime.ReadMemStats(&after)
 	slices.Sort(latencies)
 	n := len(latencies)
@@ -224,14 +225,6 @@ func start(b *testing.B, i impl, disk bool) cluster {
 		b.Fatal("no leader: ", err)
 	}
 	return c
-}
-
-func processorTime() time.Duration {
-	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
-		return 0
-	}
-	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano())
 }
 
 // folder returns the directory for the log of a node.

@@ -13,9 +13,10 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"time"
+
+	"github.com/parley-go/parley/bench/internal/processor"
 )
 
 // A call sends a request to an echo server and returns the response.
@@ -134,7 +135,7 @@ func BenchmarkOneWay(b *testing.B) {
 			body := make([]byte, 16)
 			b.ReportAllocs()
 			b.ResetTimer()
-			start, cpu := time.Now(), cpuTime()
+			start, cpu := time.Now(), processor.Time(b)
 			for range b.N {
 				if err := send(body); err != nil {
 					b.Fatal(err)
@@ -142,7 +143,7 @@ func BenchmarkOneWay(b *testing.B) {
 			}
 			<-done
 			b.ReportMetric(float64(b.N)/time.Since(start).Seconds(), "messages/s")
-			b.ReportMetric(float64((cpuTime()-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-µs/op")
+			b.ReportMetric(float64((processor.Time(b)-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-µs/op")
 		})
 	}
 }
@@ -161,7 +162,7 @@ func benchmarkCalls(b *testing.B, do call, size, callers int) {
 	defer cancel()
 	b.ReportAllocs()
 	b.ResetTimer()
-	start, cpu := time.Now(), cpuTime()
+	start, cpu := time.Now(), processor.Time(b)
 	for i := range callers {
 		group.Go(func() {
 			for n := i; left.Add(-1) >= 0; n++ {
@@ -184,7 +185,7 @@ func benchmarkCalls(b *testing.B, do call, size, callers int) {
 	group.Wait()
 	elapsed := time.Since(start)
 	b.StopTimer()
-	b.ReportMetric(float64((cpuTime()-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-µs/op")
+	b.ReportMetric(float64((processor.Time(b)-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-µs/op")
 	b.ReportMetric(float64(b.N)/elapsed.Seconds(), "calls/s")
 	report(b, slices.Concat(samples...))
 }
@@ -212,14 +213,4 @@ func report(b *testing.B, samples []time.Duration) {
 	}
 	b.ReportMetric(at(0.50), "p50-µs")
 	b.ReportMetric(at(0.99), "p99-µs")
-}
-
-// cpuTime returns the processor time of this process, which is that of client and server.
-// Other processes disturb it less than elapsed time.
-func cpuTime() time.Duration {
-	var u syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &u); err != nil {
-		return 0
-	}
-	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
