@@ -79,7 +79,7 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 	}
 }
 
-// A reader who begins today needs no history, so the manual keeps it on three pages.
+// Only three pages may mention an earlier release, because a new user does not need the history.
 func TestDocumentsLeaveEarlierReleasesToThreePages(t *testing.T) {
 	allowed := []string{"CHANGELOG.md", "docs/formats.md", "docs/upgrading.md"}
 	earlierRelease := regexp.MustCompile(`(?i)\breleases? \d|\b(first|earlier|previous|old|both) releases?\b`)
