@@ -96,9 +96,11 @@ func TestNoServer(t *testing.T) {
 	require.NoError(t, err)
 }
 
+// The test uses round robin, because the default policy may give all calls of a single caller to
+// the server that happened to answer faster.
 func TestServersComeAndGo(t *testing.T) {
 	servers := startServers(t, 3)
-	c := connect(t, "parley", endpoints(servers[:2]...))
+	c := connect(t, "robin", endpoints(servers[:2]...))
 	c.waitConnected(t, servers[:2]...)
 	c.resolver.UpdateState(endpoints(servers[1:]...))
 	c.waitConnected(t, servers[1:]...)
@@ -109,8 +111,8 @@ func TestServersComeAndGo(t *testing.T) {
 		require.NoError(t, err)
 	}
 	require.Zero(t, servers[0].calls.Load(), "calls to a server that was removed")
-	require.Positive(t, servers[1].calls.Load())
-	require.Positive(t, servers[2].calls.Load())
+	require.EqualValues(t, 50, servers[1].calls.Load(), "calls to the server that stayed")
+	require.EqualValues(t, 50, servers[2].calls.Load(), "calls to the server that was added")
 }
 
 // Five failures in a row eject a server. Errors that are the caller's fault do not.

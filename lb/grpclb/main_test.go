@@ -148,15 +148,15 @@ func (c *client) balancer() *lb.Balancer {
 	return nil
 }
 
-// waitConnected waits until every server has answered a call.
+// waitConnected resets the counts of calls, and waits until every server has answered a call. It waits for
+// all servers at once, because the default policy avoids a server whose first calls were slow.
 func (c *client) waitConnected(t *testing.T, servers ...*server) {
-	for _, s := range servers {
-		before := s.calls.Load()
-		require.Eventually(t, func() bool {
-			_, err := c.EmptyCall(t.Context(), &testpb.Empty{}, grpc.WaitForReady(true))
-			return err == nil && s.calls.Load() > before
-		}, timeout, time.Millisecond)
-	}
+	resetCalls(servers...)
+	hasNoCall := func(s *server) bool { return s.calls.Load() == 0 }
+	require.Eventually(t, func() bool {
+		_, err := c.EmptyCall(t.Context(), &testpb.Empty{}, grpc.WaitForReady(true))
+		return err == nil && !slices.ContainsFunc(servers, hasNoCall)
+	}, timeout, time.Millisecond)
 }
 
 func resetCalls(servers ...*server) {
