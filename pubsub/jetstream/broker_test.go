@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"os"
 	"regexp"
 	"strings"
@@ -14,7 +15,6 @@ import (
 
 	"github.com/nats-io/nats.go"
 	js "github.com/nats-io/nats.go/jetstream"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/pubsub"
@@ -115,14 +115,22 @@ func rejectAll(t *testing.T, broker pubsub.Broker, reason string) (pubsub.DeadLe
 	return must(first(broker.DeadLetters(t.Context(), "orders", "billing"))), result
 }
 
-func waitForStatus(t *testing.T, broker pubsub.Broker, ok func(pubsub.Status) bool) (status pubsub.Status) {
+// waitForStatus fails if the group makes no progress within the timeout. One timeout for a whole
+// backlog would test the speed of the machine.
+func waitForStatus(t *testing.T, broker pubsub.Broker, ok func(pubsub.Status) bool) pubsub.Status {
 	t.Helper()
-	require.EventuallyWithT(t, func(c *assert.CollectT) {
-		var err error
-		status, err = broker.Status(t.Context(), "orders", "billing")
-		assert.True(c, err == nil && ok(status), "%+v, %v", status, err)
-	}, timeout, 20*time.Millisecond)
-	return status
+	smallestBacklog, progressed := math.MaxInt, time.Now()
+	for {
+		status, err := broker.Status(t.Context(), "orders", "billing")
+		if err == nil && ok(status) {
+			return status
+		}
+		if backlog := status.Unsettled() - status.Delayed; err == nil && backlog < smallestBacklog {
+			smallestBacklog, progressed = backlog, time.Now()
+		}
+		require.Less(t, time.Since(progressed), timeout, "the group makes no progress: %+v, %v", status, err)
+		time.Sleep(20 * time.Millisecond)
+	}
 }
 
 func waitUntilSettled(t *testing.T, broker pubsub.Broker) pubsub.Status {
