@@ -43,6 +43,7 @@ func (p *progress) storeLetters(ctx context.Context) (more bool, _ error) {
 		if err != nil {
 			return false, err
 		}
+		p.needsLink = p.lettersFull && g.info.State.LastSeq > p.journal.last
 		room = p.maxBytes/2 - int64(g.info.State.Bytes) + int64(p.journal.snapshotBytes+p.journal.bytes)
 	}
 	for start := time.Now(); len(exhausted) > 0; {

@@ -38,6 +38,7 @@ type progress struct {
 
 	letters     recordCache
 	lettersFull bool
+	needsLink   bool     // only a later link of the journal lets takeGarbage reach the unused copies
 	unstored    int      // exhausted messages that wait because of lettersFull
 	stored      []uint64 // the numbers of the letters that are not yet known to be unused
 }
@@ -125,9 +126,10 @@ func (p *progress) commit(ctx context.Context) error {
 			}
 		}
 	}
-	if c.record == nil && c.leaseEnds == nil {
+	if c.record == nil && c.leaseEnds == nil && !p.needsLink {
 		return nil
 	}
+	p.needsLink = false
 	return p.journal.write(ctx, c, isSnapshot)
 }
 

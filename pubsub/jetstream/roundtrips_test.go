@@ -123,11 +123,15 @@ func TestUnusedCopiesDoNotBlockDeadLetters(t *testing.T) {
 		ctx, operator := t.Context(), operatorOf(t, s)
 		broker := (&link{server: s}).connect(t, jetstream.Config{GroupMaxBytes: 1 << 20})
 		consume(t, broker, pubsub.Group{}, reject)
-		time.Sleep(time.Second)
+		time.Sleep(time.Second / 2) // between two polls
 		subjects := must(operator.Stream(ctx, "parley=orders=billing")).CachedInfo().Config.Subjects
 		id := strings.Split(subjects[0], ".")[2]
-		must(operator.Publish(ctx, "parley.group."+id+".letter.unused", make([]byte, 1<<19)))
-		appendMany(t, broker, 1, nil)
+		leaveCopy := func() { must(operator.Publish(ctx, "parley.group."+id+".letter.unused", make([]byte, 500<<10))) }
+		leaveCopy()
+		appendMany(t, broker, 1, make([]byte, 20<<10))
+		time.Sleep(roundTrip)
+		require.True(t, must(broker.Status(ctx, "orders", "billing")).DeadLettersFull)
+		leaveCopy() // this one follows the last link of the journal
 		time.Sleep(30 * time.Second)
 		status := must(broker.Status(ctx, "orders", "billing"))
 		require.False(t, status.DeadLettersFull)
