@@ -9,6 +9,7 @@ import (
 	"math/big"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -311,4 +312,33 @@ func TestAMonitorServesOneCallAtATime(t *testing.T) {
 		settle()
 		require.NoError(t, first.Err())
 	})
+}
+
+// The group gives the partitions of such a consumer to no other, because its client still answers.
+func TestHandlersThatIgnoreTheirContextAreAProblemIfNoneIsLeft(t *testing.T) {
+	for _, concurrent := range []int{2, 40} { // only some requests list the leases of many handlers
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			finish := make(chan struct{})
+			unblock := sync.OnceFunc(func() { close(finish) })
+			defer unblock()
+			p := c.start(pubsub.Group{Concurrent: concurrent, MaxRun: time.Minute, MaxDeliveries: 1}, func(context.Context, pubsub.Message) error {
+				<-finish
+				return nil
+			})
+			c.produce(numbered(0, concurrent-1, 100)...)
+			time.Sleep(2 * time.Minute)
+			require.NoError(t, p.Err(), "one handler is free")
+
+			c.produce(numbered(concurrent-1, 2, 100)...)
+			time.Sleep(50 * time.Second)
+			require.NoError(t, p.Err(), "one handler is within MaxRun")
+			time.Sleep(30 * time.Second)
+			require.ErrorContains(t, p.Err(), "no handler is free")
+
+			unblock()
+			settle()
+			require.NoError(t, p.Err())
+			require.Equal(t, numbers(0, concurrent+1), p.sortedNumbers())
+		})
+	}
 }

@@ -128,6 +128,7 @@ func (m *member) awaitTopics() error {
 func (m *member) watchLoop(ctx context.Context) {
 	for wait.Slept(ctx, retryPause) {
 		m.problems.set(lettersStuck, m.window.stuckLetters())
+		m.problems.set(handlersStuck, m.window.stuckHandlers())
 		m.problems.set(partitionStopped, m.window.stoppedPartitions())
 		m.problems.expire()
 		select {

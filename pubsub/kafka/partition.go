@@ -226,7 +226,7 @@ func (p *partition) release(held int) (heads []*record) {
 // unreached returns how many offsets the partition has after the last reached record.
 func (p *partition) unreached() int {
 	if p.next == noOffset {
-		return 0
+		return int(max(p.logEnd-p.logStart, 0))
 	}
 	deleted := max(p.logStart-p.fetchedTo, 0)
 	return int(max(p.logEnd-p.next-deleted, 0))

@@ -24,7 +24,8 @@ var (
 	leaderProblem    = subject{rank: 5}
 	lettersProblem   = subject{rank: 6}
 	lettersStuck     = subject{rank: 7}
-	partitionStopped = subject{rank: 8}
+	handlersStuck    = subject{rank: 8}
+	partitionStopped = subject{rank: 9}
 )
 
 func brokerProblem(id int32) subject { return subject{rank: 0, id: id} }

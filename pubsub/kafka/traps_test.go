@@ -307,6 +307,42 @@ func TestCommitsPassTransactionMarkersAndAbortedRecords(t *testing.T) {
 	})
 }
 
+func TestRecordsBehindAnOpenTransactionCountAsWaiting(t *testing.T) {
+	for _, before := range []int{0, 1} { // without a record, the group has no position yet
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			c.produce(numbered(0, before, 1)...)
+			producer := c.client(kgo.TransactionalID("shop"), kgo.TransactionTimeout(5*time.Minute))
+			require.NoError(t, producer.BeginTransaction())
+			require.NoError(t, producer.ProduceSync(t.Context(), numbered(before, 1, 1)...).FirstErr())
+			c.produce(numbered(before+1, 2, 1)...)
+			p := c.start(pubsub.Group{}, nil)
+			time.Sleep(3 * logEndInterval)
+			require.Equal(t, 3, p.Status().Waiting)
+
+			require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
+			settle()
+			require.Equal(t, numbers(0, before+3), p.numbers())
+			require.Zero(t, p.Status().Waiting)
+		})
+	}
+}
+
+func TestANewPartitionIsReadFromItsStart(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		p := c.start(pubsub.Group{}, nil, kgo.MetadataMaxAge(time.Minute))
+		settle()
+		request := kmsg.NewPtrCreatePartitionsRequest()
+		request.Topics = []kmsg.CreatePartitionsRequestTopic{{Topic: topic, Count: 2}}
+		_, err := request.RequestWith(t.Context(), c.client())
+		require.NoError(t, err)
+		record := numbered(0, 1, 1)[0]
+		record.Partition = 1
+		require.NoError(t, c.client(kgo.RecordPartitioner(kgo.ManualPartitioner())).ProduceSync(t.Context(), record).FirstErr())
+		time.Sleep(time.Minute)
+		require.Equal(t, []int{0}, p.numbers())
+	})
+}
+
 // franz-go joins again without reporting the loss of its partitions if the answer to a join is
 // that the member is unknown.
 func TestAMemberThatIsRemovedDuringARebalanceReadsTheCommitsAgain(t *testing.T) {

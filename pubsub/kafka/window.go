@@ -37,6 +37,8 @@ type window struct {
 	earlyCommitAt time.Time // until then, heads get an urgent commit only if isStarved
 	isStarved     bool      // a handler is free, and no record may run
 
+	allOverdueSince time.Time // zero unless all handlers run with contexts that have ended
+
 	letters             []letter // not stored yet
 	deadLetters         int      // in their topic
 	droppedByPartitions int      // by those that have left
@@ -121,8 +123,9 @@ func (w *window) setBounds(starts, ends map[int32]int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, p := range w.order {
-		p.logStart = starts[p.id]
-		p.logEnd = max(p.logEnd, ends[p.id])
+		if start, ok := starts[p.id]; ok {
+			p.logStart, p.logEnd = start, max(p.logEnd, ends[p.id])
+		}
 	}
 }
 

@@ -25,6 +25,7 @@ func (w *window) exchange(ctx context.Context, q *consumer.Request) (r response,
 	deadline := w.clock(now) + int64(q.Wait)
 	w.tick(now)
 	r.Lost = w.report(now, q)
+	w.noteOverdue(now, q)
 	for {
 		if w.isConfirmed(now) {
 			r.Deliveries = w.grant(now, q)

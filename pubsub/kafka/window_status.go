@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/internal/consumer"
+	"github.com/parley-go/parley/pubsub/internal/group"
 )
 
 // stuckAfter is how long something must make no progress before it counts as a problem.
@@ -98,6 +100,34 @@ func (w *window) stoppedPartitions() error {
 		text += "; the last error was: " + cause
 	}
 	return errors.New(text)
+}
+
+// noteOverdue notes whether all handlers of a request still run although their contexts have ended.
+func (w *window) noteOverdue(now time.Time, q *consumer.Request) {
+	if q.Room == 0 && q.Keep != 0 { // the request does not list the running handlers
+		return
+	}
+	overdue := 0
+	for _, report := range q.Reports {
+		if report.Outcome == group.Overdue {
+			overdue++
+		}
+	}
+	if overdue < w.Concurrent {
+		w.allOverdueSince = time.Time{}
+	} else if w.allOverdueSince.IsZero() {
+		w.allOverdueSince = now
+	}
+}
+
+// stuckHandlers returns an error if all handlers have ignored their contexts for long, and otherwise nil.
+func (w *window) stuckHandlers() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.allOverdueSince.IsZero() || time.Since(w.allOverdueSince) < stuckAfter {
+		return nil
+	}
+	return fmt.Errorf("no handler is free, because all %d still run although their contexts have ended", w.Concurrent)
 }
 
 // stuckLetters returns an error if a dead letter has waited long for Kafka, and otherwise nil.
