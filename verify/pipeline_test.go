@@ -19,18 +19,33 @@ const (
 	pipelineLength    = 6
 )
 
-// A pipelinedCommand has its place among the commands of its client.
+// A pipelinedCommand has its place among the commands of its client on one key.
 type pipelinedCommand struct {
 	command
-	client, number int
+	client int
+	after  int // the number of earlier commands with a known outcome
+}
+
+// withPlaces returns the operations on one key with a pipelinedCommand as their input.
+func withPlaces(operations []porcupine.Operation) (placed []porcupine.Operation) {
+	var known [pipeliningClients]int
+	for _, op := range operations {
+		op.Input = pipelinedCommand{op.Input.(command), op.ClientId, known[op.ClientId]}
+		if op.Output != unknownOutcome {
+			known[op.ClientId]++
+		}
+		placed = append(placed, op)
+	}
+	return placed
 }
 
 // pipelineModel is keyModel, in which the commands of each client also keep their order. A command
-// with an unknown outcome may take effect at any later time.
+// with an unknown outcome may take effect at any later time. The model refuses to skip a command,
+// because porcupine would otherwise try every subset of the commands that are on their way.
 func pipelineModel() porcupine.Model {
 	type state struct {
 		value string
-		last  [pipeliningClients]int
+		known [pipeliningClients]int
 	}
 	return porcupine.Model{
 		Init: func() any { return state{} },
@@ -39,18 +54,18 @@ func pipelineModel() porcupine.Model {
 			var reply string
 			reply, s.value = execute(s.value, c.command)
 			if output == unknownOutcome {
-				return true, s
+				return s.known[c.client] >= c.after, s
 			}
-			inOrder := s.last[c.client] < c.number
-			s.last[c.client] = c.number
-			return inOrder && output == reply, s
+			isNext := s.known[c.client] == c.after
+			s.known[c.client]++
+			return isNext && output == reply, s
 		},
 	}
 }
 
 // doPipeline sends commands for one key in one write, and records the replies. It reports whether
 // all outcomes are known.
-func (h *history) doPipeline(conn *connection, key string, commands []pipelinedCommand) (known bool) {
+func (h *history) doPipeline(clientID int, conn *connection, key string, commands []command) (known bool) {
 	var request []byte
 	for _, c := range commands {
 		request = appendCommand(request, c.args(key)...)
@@ -61,7 +76,7 @@ func (h *history) doPipeline(conn *connection, key string, commands []pipelinedC
 	known = true
 	for _, c := range commands {
 		reply, err := conn.readReply()
-		op := porcupine.Operation{ClientId: c.client, Input: c, Call: call, Output: reply, Return: time.Since(h.started).Nanoseconds()}
+		op := porcupine.Operation{ClientId: clientID, Input: c, Call: call, Output: reply, Return: time.Since(h.started).Nanoseconds()}
 		switch {
 		case errors.Is(err, errNull):
 			op.Output = nullReply
@@ -94,15 +109,15 @@ func TestPipelinesAreLinearizableAndInOrderWhileServersAreKilled(t *testing.T) {
 				if err != nil {
 					continue
 				}
-				commands := make([]pipelinedCommand, pipelineLength)
+				commands := make([]command, pipelineLength)
 				for i := range commands {
 					number++
 					name := stringCommands.commands[random.IntN(len(stringCommands.commands))]
-					commands[i] = pipelinedCommand{command{name: name, value: fmt.Sprintf("%d.%d ", id, number)}, id, number}
+					commands[i] = command{name: name, value: fmt.Sprintf("%d.%d ", id, number)}
 				}
 				i := random.IntN(len(keys.keys))
 				key := keys.key(i)
-				if h.doPipeline(conn, key, commands) {
+				if h.doPipeline(id, conn, key, commands) {
 					answered.Add(1)
 				} else {
 					keys.replace(i, key)
@@ -124,16 +139,35 @@ func TestPipelinesAreLinearizableAndInOrderWhileServersAreKilled(t *testing.T) {
 	}
 	stop()
 	for key, operations := range h.byKey {
-		requireLinearizable(t, pipelineModel(), key, operations)
+		requireLinearizable(t, pipelineModel(), key, withPlaces(operations))
 	}
 }
 
 func TestPipelineModelRejectsAnotherOrder(t *testing.T) {
 	operations := []porcupine.Operation{
-		{Input: pipelinedCommand{command{name: "SET", value: "1"}, 0, 1}, Output: "OK", Call: 1, Return: 2},
-		{Input: pipelinedCommand{command{name: "GET"}, 0, 2}, Output: nullReply, Call: 1, Return: 2},
+		{Input: command{name: "SET", value: "1"}, Output: "OK", Call: 1, Return: 2},
+		{Input: command{name: "GET"}, Output: nullReply, Call: 1, Return: 2},
 	}
-	require.False(t, porcupine.CheckOperations(pipelineModel(), operations))
+	require.False(t, porcupine.CheckOperations(pipelineModel(), withPlaces(operations)))
 	operations[1].Output = "1"
-	require.True(t, porcupine.CheckOperations(pipelineModel(), operations))
+	require.True(t, porcupine.CheckOperations(pipelineModel(), withPlaces(operations)))
+}
+
+// The last reply is wrong, so porcupine tries all orders that the model allows.
+func TestPipelineModelKeepsTheSearchSmall(t *testing.T) {
+	var operations []porcupine.Operation
+	for id := range pipeliningClients {
+		for range pipelineLength {
+			operations = append(operations, porcupine.Operation{ClientId: id, Input: command{name: "GET"}, Output: nullReply, Call: 1, Return: 2})
+		}
+	}
+	operations[len(operations)-1].Output = "never written"
+	model, steps := pipelineModel(), 0
+	step := model.Step
+	model.Step = func(state, input, output any) (bool, any) {
+		steps++
+		return step(state, input, output)
+	}
+	require.False(t, porcupine.CheckOperations(model, withPlaces(operations)))
+	require.Less(t, steps, 10_000)
 }
