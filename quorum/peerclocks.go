@@ -105,12 +105,17 @@ func (c *peerClocks) offsets(now int64) map[string]time.Duration {
 func (c *peerClocks) mayRefuse(t int64) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	compared := false
 	for _, r := range c.readings {
-		if !r.answered.IsZero() && r.offset(t) < -c.maxSkew {
+		if r.answered.IsZero() {
+			continue
+		}
+		if r.offset(t) < -c.maxSkew {
 			return true
 		}
+		compared = true
 	}
-	return len(c.readings) == 0
+	return !compared
 }
 
 // releaseOf returns the version that a peer has sent with its clock, or "".

@@ -3,6 +3,7 @@ package quorum_test
 import (
 	"bytes"
 	"fmt"
+	"io"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -95,6 +96,42 @@ func TestANodeWhoseClockIsAheadKeepsNoRefusedWrite(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Such a write succeeds, but no later one does without the version of that node.
+func TestWithW1AVersionFromTheFutureHidesNoLaterWrite(t *testing.T) {
+	simulate(t, quorum.Config{R: 3, W: 1}, func(t *testing.T, c *world) {
+		c.stop("c", false)
+		c.skew = func(string) time.Duration { return 24 * time.Hour }
+		c.restart("c")
+		c.wait(time.Minute)
+		c.delete("c", "k")
+		c.isolate("c")
+		_, err := c.stores["a"].Put(t.Context(), "k", []byte("without c"), quorum.Version{})
+		require.ErrorIs(t, err, quorum.ErrQuorum)
+
+		c.Heal()
+		c.put("a", "k", "later")
+		c.wait(time.Minute)
+		for _, name := range abc {
+			require.Equal(t, "later", c.get(name, "k"))
+			keys, err := c.stores[name].Export(t.Context(), io.Discard)
+			require.NoError(t, err)
+			require.Equal(t, 1, keys)
+		}
+	})
+}
+
+func TestAWriteThatWaitsForTheOtherOwnersDoesNotBlameItsNode(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.stop("c", false)
+		c.restart("c") // and has not compared its clock yet
+		c.faultsOf("a").writeDelay.Store(int64(3 * time.Second))
+		c.faultsOf("b").writeDelay.Store(int64(3 * time.Second))
+		_, err := c.stores["c"].Put(c.within(time.Second), "k", nil, quorum.Version{})
+		require.ErrorContains(t, err, "a: no answer in time; b: no answer in time")
+		require.NotContains(t, err.Error(), "c: ")
+	})
 }
 
 func TestAnArgumentFarInTheFutureIsRejected(t *testing.T) {

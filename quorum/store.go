@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -318,7 +319,9 @@ func (r *round) writeToOthersFirst(ctx context.Context) *QuorumError {
 	}
 	if short := r.runWith(ctx, oneOther, ^r.Self); short != nil {
 		defer r.end(nil)
-		return r.quorumError(r.countCopies(r.tally, 0), short.Cause)
+		short = r.quorumError(r.countCopies(r.tally, 0), short.Cause)
+		short.Failed = slices.DeleteFunc(short.Failed, func(e NodeError) bool { return e.Node == r.node.self }) // it was not asked
+		return short
 	}
 	return r.writeToOwners(ctx)
 }
