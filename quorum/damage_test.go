@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/quorum"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 func TestADamagedRecordIsFetchedAndNeverReadAsAbsent(t *testing.T) {
@@ -59,6 +60,34 @@ func TestAKeyWithoutAGoodCopyFailsUntilItIsWritten(t *testing.T) {
 			require.NoError(t, err)
 			require.Equal(t, "new", got)
 			require.NoError(t, c.nodes["c"].Repair(t.Context()))
+		})
+	}
+}
+
+func TestAFormerOwnerKeepsAKeyWhoseOnlyOtherCopyIsDamaged(t *testing.T) {
+	for _, config := range []quorum.Config{{N: 1}, siblings(quorum.Config{N: 1})} {
+		simulate(t, config, func(t *testing.T, c *world) {
+			o := operator{world: c, ledger: newLedger(t, config.Service != "")}
+			for i := range 30 {
+				require.NoError(t, o.send("a", key(i), "v"))
+			}
+			c.join("d")
+			c.Link("a", "d").Set(sim.Faults{Delay: sim.Constant(100 * time.Millisecond)}) // the change takes seconds
+			moved := make(chan error)
+			go func() { moved <- c.nodes["a"].Reconfigure(c.within(time.Minute), epoch(1, "a", "b", "c", "d")) }()
+			for c.nodes["d"].Stats().Keys == 0 {
+				c.wait(time.Millisecond)
+			}
+			for e := range c.storages["d"].Scan() {
+				c.damage(e.Key, "d")
+			}
+			require.NoError(t, <-moved)
+			c.wait(time.Minute)
+			for i := range 30 {
+				got, err := o.read("a", key(i))
+				require.NoError(t, err)
+				require.Equal(t, "v", got)
+			}
 		})
 	}
 }

@@ -133,7 +133,7 @@ func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRe
 	case getRecord:
 		a.record, err = n.records.get(ctx, q.key)
 	case getVersion:
-		a.record.Version, a.digest, err = n.versionOf(ctx, q.key)
+		a.record.Version, a.digest, err = n.versionOf(ctx, v, q.key)
 	case putRecord, repairRecord:
 		a.record, err = n.storeInView(ctx, v, q)
 		a.record.Value, a.record.Expires = nil, 0
@@ -153,9 +153,12 @@ func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRe
 // versionOf returns a version that is at least that of the record of a key, or zero if there is no
 // record. The digest is 0 for a record that is lost, so that a write can replace the record but no
 // read takes it for absent.
-func (n *node) versionOf(ctx context.Context, key string) (v Version, digest uint64, err error) {
+func (n *node) versionOf(ctx context.Context, v *placement.View, key string) (_ Version, digest uint64, err error) {
+	// A former owner deletes its copy after this answer, and the index knows of no new damage. So a
+	// single owner reads the record. So does an owner of Siblings, which only former owners ask.
+	mustRead := v.N == 1 || v.Siblings
 	// A Time in the future must not grow with every write, because the marks pass it only slowly.
-	if e, ok := n.records.savedEntry(key); ok && e.Time < n.wallClock.now() {
+	if e, ok := n.records.savedEntry(key); ok && !mustRead && e.Time < n.wallClock.now() {
 		if e.Key == "" {
 			return Version{}, digestOf(key, Record{}), nil
 		}
