@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	firstBulkWindow = 16          // operations at a time
-	maxBulkOutage   = time.Minute // without any success, after which a job gives up
+	firstBulkWindow = 16              // operations at a time
+	maxBulkOutage   = time.Minute     // without any success, after which a job gives up
+	maxBulkRefusal  = 5 * time.Second // the same if the owners refuse; lets them replace damaged records
 )
 
 // A bulkJob runs many operations that are safe to repeat. It runs as many at a time as the links
@@ -49,8 +50,8 @@ func (b *bulkJob) run(ctx context.Context, n int, operation func(i int) error) e
 			b.adaptWindow(len(tried), time.Since(began))
 			continue
 		}
-		if time.Since(lastSuccess) >= maxBulkOutage {
-			return fmt.Errorf("%w (repeated for %v)", cause, maxBulkOutage)
+		if limit := repeatLimit(cause); time.Since(lastSuccess) >= limit {
+			return fmt.Errorf("%w (repeated for %v)", cause, limit)
 		}
 		b.window = max(len(tried)/2, 1)
 		if err := wait.Sleep(ctx, min(b.timeout, maxRetry)); err != nil {
@@ -58,6 +59,25 @@ func (b *bulkJob) run(ctx context.Context, n int, operation func(i int) error) e
 		}
 	}
 	return nil
+}
+
+// repeatLimit returns for how long a job repeats an operation that has failed with cause. The limit is
+// short if the end of an outage would not help, because too many owners refuse the operation.
+func repeatLimit(cause error) time.Duration {
+	var short *QuorumError
+	if !errors.As(cause, &short) {
+		return maxBulkOutage
+	}
+	refusals := 0
+	for _, e := range short.Failed {
+		if errors.Is(e, ErrSkew) || errors.Is(e, ErrCorrupt) {
+			refusals++
+		}
+	}
+	if refusals > 0 && short.Nodes-refusals < short.Need {
+		return maxBulkRefusal
+	}
+	return maxBulkOutage
 }
 
 // try runs some operations at the same time. It returns those that may work later, and the error of

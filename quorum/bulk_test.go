@@ -109,6 +109,31 @@ func TestExportAndImportOutlastAShortOutageOnly(t *testing.T) {
 	})
 }
 
+func TestExportAndImportSoonReportWhatTheOwnersRefuse(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.put("a", "k", "v")
+		c.wait(time.Second)
+		c.damage("k", "a", "c")
+		var export bytes.Buffer
+		_, err := c.stores["c"].Export(t.Context(), &export)
+		require.NoError(t, err, "b has a good copy")
+
+		c.stop("c", false)
+		c.skew = func(string) time.Duration { return time.Hour }
+		c.restart("c")
+		began := time.Now()
+		_, err = c.stores["c"].Import(t.Context(), &export)
+		require.ErrorIs(t, err, quorum.ErrSkew)
+		require.Less(t, time.Since(began), 10*time.Second)
+
+		c.damage("k", abc...)
+		began = time.Now()
+		_, err = c.stores["a"].Export(t.Context(), io.Discard)
+		require.ErrorIs(t, err, quorum.ErrCorrupt)
+		require.Less(t, time.Since(began), 10*time.Second)
+	})
+}
+
 func TestAKeyDoesNotKeepTheStringThatItIsAPartOf(t *testing.T) {
 	onSimulatedCluster(t, func(w *sim.World, a *quorum.Store) {
 		t, ctx := w.T(), w.T().Context()

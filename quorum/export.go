@@ -42,7 +42,8 @@ func (e *exportedValue) code(c *codec.Codec) {
 // and if these are a majority. So a wrong clock loses no key. Otherwise the value is written with its deadline.
 //
 // Export and Import adapt their speed to the links. If a key finds no quorum, they try it again, until
-// ctx ends or no key has worked for a minute.
+// ctx ends or no key has worked for a minute. They give up after five seconds if the cause is a
+// wrong clock or a key without enough good copies.
 //
 // Errors: those of [Store.Get] and of w. Import refuses the end of what was written until then.
 func (s *Store) Export(ctx context.Context, w io.Writer) (keys int, err error) {
