@@ -65,31 +65,36 @@ func TestAKeyWithoutAGoodCopyFailsUntilItIsWritten(t *testing.T) {
 }
 
 func TestAFormerOwnerKeepsAKeyWhoseOnlyOtherCopyIsDamaged(t *testing.T) {
-	for _, config := range []quorum.Config{{N: 1}, siblings(quorum.Config{N: 1})} {
-		simulate(t, config, func(t *testing.T, c *world) {
-			o := operator{world: c, ledger: newLedger(t, config.Service != "")}
-			for i := range 30 {
-				require.NoError(t, o.send("a", key(i), "v"))
-			}
-			c.join("d")
-			c.Link("a", "d").Set(sim.Faults{Delay: sim.Constant(100 * time.Millisecond)}) // the change takes seconds
-			moved := make(chan error)
-			go func() { moved <- c.nodes["a"].Reconfigure(c.within(time.Minute), epoch(1, "a", "b", "c", "d")) }()
-			for c.nodes["d"].Stats().Keys == 0 {
-				c.wait(time.Millisecond)
-			}
-			for e := range c.storages["d"].Scan() {
-				c.damage(e.Key, "d")
-			}
-			require.NoError(t, <-moved)
-			c.wait(time.Minute)
-			for i := range 30 {
-				got, err := o.read("a", key(i))
-				require.NoError(t, err)
-				require.Equal(t, "v", got)
-			}
-		})
-	}
+	simulate(t, quorum.Config{N: 1}, func(t *testing.T, c *world) {
+		c.putKeys("a", "v")
+		c.join("d")
+		c.Link("a", "d").Set(sim.Faults{Delay: sim.Constant(100 * time.Millisecond)}) // slows the change down
+		moved := make(chan error)
+		go func() { moved <- c.nodes["a"].Reconfigure(c.within(time.Minute), epoch(1, "a", "b", "c", "d")) }()
+		for c.nodes["d"].Stats().Keys == 0 {
+			c.wait(time.Millisecond)
+		}
+		for e := range c.storages["d"].Scan() {
+			c.damage(e.Key, "d")
+		}
+		require.NoError(t, <-moved)
+		c.wait(20 * time.Second)
+		c.requireKeys("a", "v")
+	})
+}
+
+func TestRemovedSiblingsKeepAKeyWhoseOnlyOtherCopyIsDamaged(t *testing.T) {
+	simulate(t, siblings(quorum.Config{}), func(t *testing.T, c *world) {
+		o := operator{world: c, ledger: newLedger(t, true)}
+		require.NoError(t, o.send("a", "k", "v"))
+		c.wait(time.Second)
+		c.damage("k", "a")
+		c.reconfigure("a", 1, "a")
+		c.wait(20 * time.Second)
+		got, err := o.read("a", "k")
+		require.NoError(t, err)
+		require.Equal(t, "v", got)
+	})
 }
 
 // A rebuiltStorage says that it has lost unknown records.
