@@ -230,7 +230,8 @@ func TestStreams(t *testing.T) {
 	require.Equal(t, 1, status().InFlight)
 	cancel()
 	require.Eventually(t, func() bool { return status().InFlight == 0 }, timeout, time.Millisecond)
-	require.Equal(t, 1.0, status().Success)
+	// The balancer records the outcome just after the call has left InFlight.
+	require.Eventually(t, func() bool { return status().Success == 1 }, timeout, time.Millisecond)
 }
 
 // Streams that are broken by their server eject it, as calls do.
