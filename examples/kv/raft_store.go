@@ -75,7 +75,7 @@ func startRaftStore(t transport.Transport, nodes []string, c raftConfig, logger 
 	}
 	ctx, cancel := context.WithCancel(context.Background())
 	s.cancel = cancel
-	s.background.Go(func() { s.ready.Store(s.node.Ready(ctx) == nil) })
+	s.background.Go(func() { _ = s.waitReady(ctx) }) // INFO shows the result
 	return s, nil
 }
 
@@ -92,7 +92,13 @@ func (s *raftStore) close() error {
 	return errors.Join(err, s.log.Close())
 }
 
-func (s *raftStore) waitReady(ctx context.Context) error { return s.node.Ready(ctx) }
+func (s *raftStore) waitReady(ctx context.Context) error {
+	if err := s.node.Ready(ctx); err != nil {
+		return err
+	}
+	s.ready.Store(true)
+	return nil
+}
 
 // Now returns the time of the log: see stateMachine.
 func (s *raftStore) Now() time.Time { return s.state.now() }

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 )
 
@@ -26,6 +27,16 @@ func (c *cluster) waitLeader(t *testing.T) string {
 		return c.nodes[leader] != nil && followers[leader] == len(c.nodes)
 	}, 10*time.Second, time.Millisecond)
 	return leader
+}
+
+// makeLeader waits until a node leads. A transfer fails if the node's disk is slow for an election
+// timeout, so it may take several.
+func (c *cluster) makeLeader(t *testing.T, name string) {
+	t.Helper()
+	node := c.nodes[name].store.(*raftStore).node
+	require.EventuallyWithT(t, func(collect *assert.CollectT) {
+		assert.NoError(collect, node.TransferLeadership(t.Context(), name))
+	}, time.Minute, time.Millisecond)
 }
 
 func TestRaftRepliesAreThoseOfRedis(t *testing.T) {
@@ -62,9 +73,7 @@ func TestIncrIsDoneOnceWhenLeadersFail(t *testing.T) {
 	}
 	for _, name := range c.names[2:] {
 		waitForProgress()
-		if leader := c.waitLeader(t); leader != name {
-			require.NoError(t, c.nodes[leader].store.(*raftStore).node.TransferLeadership(t.Context(), name))
-		}
+		c.makeLeader(t, name)
 		waitForProgress()
 		c.kill(name)
 		waitForProgress()
@@ -147,9 +156,7 @@ func TestNodeCopiesSnapshot(t *testing.T) {
 func TestRaftNodeAloneReturnsErrors(t *testing.T) {
 	c := startRaftCluster(t, "a", "b", "c")
 	require.Equal(t, "+OK\r\n", c.execute(t.Context(), "a", "SET", "k", "1"))
-	for c.waitLeader(t) == "a" {
-		require.NoError(t, c.nodes["a"].store.(*raftStore).node.TransferLeadership(t.Context(), "b"))
-	}
+	c.makeLeader(t, "b")
 	c.kill("b")
 	c.kill("c")
 	for _, words := range [][]string{{"GET", "k"}, {"SET", "k", "2"}, {"INCR", "k"}} {
@@ -171,6 +178,14 @@ func TestKeysExpireOnAllNodes(t *testing.T) {
 		require.Equal(t, ":-2\r\n", c.execute(t.Context(), name, "PTTL", "k"))
 	}
 	require.Equal(t, "+OK\r\n", c.execute(t.Context(), "c", "SET", "k", "2", "NX"))
+}
+
+// INFO agrees with waitReady at once, although the node's own wait may end later.
+func TestNodeThatIsReadyIsNotRecovering(t *testing.T) {
+	c := startRaftCluster(t, "a", "b", "c")
+	for _, name := range c.names {
+		require.NotContains(t, c.execute(t.Context(), name, "INFO"), "state:recovering")
+	}
 }
 
 func TestRaftInfo(t *testing.T) {
