@@ -89,10 +89,12 @@ func shell(t *testing.T, dir, script string) (string, error) {
 	return string(output), err
 }
 
-// withFreePorts replaces the addresses in the page with some that no other program uses.
+// withFreePorts replaces the addresses in the page with some that no other program uses. This
+// process has a loopback address of its own, so that nothing takes a port while its node is stopped.
 func withFreePorts(t *testing.T, page string) string {
+	host := fmt.Sprintf("127.%d.%d.1", 1+os.Getpid()/256%250, os.Getpid()%256)
 	for port := 7001; port <= 7003; port++ {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
+		l, err := net.Listen("tcp", host+":0")
 		require.NoError(t, err)
 		defer l.Close()
 		page = strings.ReplaceAll(page, fmt.Sprint("127.0.0.1:", port), l.Addr().String())
