@@ -13,7 +13,7 @@ import (
 const (
 	firstBulkWindow = 16              // operations at a time
 	maxBulkOutage   = time.Minute     // without any success, after which a job gives up
-	maxBulkRefusal  = 5 * time.Second // the same if the owners refuse; lets them replace damaged records
+	maxBulkRefusal  = 5 * time.Second // the limit if the owners refuse; it gives them time to replace damaged records
 )
 
 // A bulkJob runs many operations that are safe to repeat. It runs as many at a time as the links

@@ -154,8 +154,9 @@ func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRe
 // record. The digest is 0 for a record that is lost, so that a write can replace the record but no
 // read takes it for absent.
 func (n *node) versionOf(ctx context.Context, v *placement.View, key string) (_ Version, digest uint64, err error) {
-	// A former owner deletes its copy after this answer, and the index knows of no new damage. So a
-	// single owner reads the record. So does an owner of Siblings, which only former owners ask.
+	// A former owner may delete its copy after this answer, and only a read of the record finds new
+	// damage. So the node reads the record if no other owner has a copy. With Siblings it always
+	// does, because there only former owners ask for a version.
 	mustRead := v.N == 1 || v.Siblings
 	// A Time in the future must not grow with every write, because the marks pass it only slowly.
 	if e, ok := n.records.savedEntry(key); ok && !mustRead && e.Time < n.wallClock.now() {

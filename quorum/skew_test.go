@@ -98,7 +98,8 @@ func TestANodeWhoseClockIsAheadKeepsNoRefusedWrite(t *testing.T) {
 	}
 }
 
-// Such a write succeeds, but no later one does without the version of that node.
+// With W = 1, a node whose clock is ahead stores its write. A later write succeeds only if it has read
+// the version of that node.
 func TestWithW1AVersionFromTheFutureHidesNoLaterWrite(t *testing.T) {
 	simulate(t, quorum.Config{R: 3, W: 1}, func(t *testing.T, c *world) {
 		c.stop("c", false)

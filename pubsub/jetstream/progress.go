@@ -38,7 +38,7 @@ type progress struct {
 
 	letters     recordCache
 	lettersFull bool
-	needsLink   bool     // only a later link of the journal lets takeGarbage reach the unused copies
+	needsLink   bool     // commit must write a link, because takeGarbage reaches only the copies before the last one
 	unstored    int      // exhausted messages that wait because of lettersFull
 	stored      []uint64 // the numbers of the letters that are not yet known to be unused
 }
