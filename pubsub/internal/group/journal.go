@@ -179,6 +179,9 @@ func (s *State) checkWaiting() error {
 	if _, highest := s.waiting.bounds(); s.waiting.count() > 0 && highest >= s.next {
 		return fmt.Errorf("offset %d waits, but the group has not reached it", highest)
 	}
+	if offset, found := s.waiting.duplicate(); found {
+		return fmt.Errorf("offset %d waits twice", offset)
+	}
 	for key, offsets := range s.waiting.backlogs { // any order: one error for all
 		hasOtherKey := func(offset uint64) bool { return s.items[offset] != nil && s.items[offset].Key != key }
 		if len(s.keys[key]) == 0 || slices.ContainsFunc(offsets, hasOtherKey) {

@@ -391,6 +391,23 @@ func TestConsumersAreLimited(t *testing.T) {
 	require.True(t, s.Admit(0, MaxConsumers))
 }
 
+func TestRestoreRefusesAnOffsetThatWaitsTwice(t *testing.T) {
+	for _, again := range []step{
+		{kind: pushBacklog, key: 1, offsets: []uint64{2}},
+		{kind: pushBacklog, key: 2, offsets: []uint64{2}},
+		{kind: pushDelayed, key: 2, offset: 2},
+	} {
+		s := New(1, 0)
+		s.Add(1, 0)
+		s.Add(2, 0)
+		s.Add(1, 0) // offset 2 waits behind offset 0
+		snapshot := s.Snapshot()
+		s.changeWaiting(again)
+		_, err := Restore(0, [][]byte{snapshot, s.Changes()})
+		require.EqualError(t, err, "offset 2 waits twice")
+	}
+}
+
 func FuzzRestore(f *testing.F) {
 	for seed := range uint64(4) {
 		s := simulate(f, seed, 60)

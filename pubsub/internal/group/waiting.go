@@ -99,6 +99,24 @@ func (w *waiting) bounds() (lowest, highest uint64) {
 	return lowest, highest
 }
 
+// duplicate returns the lowest offset that waits more than once. Only a damaged journal has one.
+func (w *waiting) duplicate() (offset uint64, found bool) {
+	all := make([]uint64, 0, w.count())
+	for _, offsets := range w.backlogs { // any order: sorted below
+		all = append(all, offsets...)
+	}
+	for _, m := range w.delayed {
+		all = append(all, m.offset)
+	}
+	slices.Sort(all)
+	for i := 1; i < len(all); i++ {
+		if all[i] == all[i-1] {
+			return all[i], true
+		}
+	}
+	return 0, false
+}
+
 // changeWaiting applies a step and notes it for the journal.
 func (s *State) changeWaiting(next step) {
 	s.waiting.apply(next)
