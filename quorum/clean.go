@@ -156,7 +156,7 @@ func (c *cleaner) handOver(ctx context.Context, v *placement.View, key string) (
 	return false, err
 }
 
-// offer asks the owners for their digests, and sends the record to those that have another one.
+// offer lets the owners read their records, and sends the record to those that have another digest.
 func (c *cleaner) offer(ctx context.Context, v *placement.View, key string, record Record) (core.Verdict, error) {
 	s, g, digest := c.state.load(), v.GroupOf(key), digestOf(key, record)
 	t := c.ask(ctx, v, s.Reachable(g), keyRequest{kind: getVersion, key: key})

@@ -25,13 +25,15 @@ func (c *world) diskReads(f func()) (reads int64) {
 }
 
 func TestAWriteReadsNoRecord(t *testing.T) {
-	simulate(t, quorum.Config{RepairInterval: time.Hour}, func(t *testing.T, c *world) {
-		for _, value := range []string{"first", "second"} {
-			require.Zero(t, c.diskReads(func() { c.putKeys("a", value) }))
-			c.requireKeys("b", value)
-			c.wait(time.Second)
-		}
-	})
+	for _, n := range []int{1, 3} {
+		simulate(t, quorum.Config{N: n, RepairInterval: time.Hour}, func(t *testing.T, c *world) {
+			for _, value := range []string{"first", "second"} {
+				require.Zero(t, c.diskReads(func() { c.putKeys("a", value) }))
+				c.requireKeys("b", value)
+				c.wait(time.Second)
+			}
+		})
+	}
 }
 
 func TestAReadAsksOnePeerAndReadsOneRecord(t *testing.T) {

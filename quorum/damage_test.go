@@ -2,6 +2,7 @@ package quorum_test
 
 import (
 	"iter"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -9,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/quorum"
-	"github.com/parley-go/parley/transport/sim"
 )
 
 func TestADamagedRecordIsFetchedAndNeverReadAsAbsent(t *testing.T) {
@@ -64,23 +64,34 @@ func TestAKeyWithoutAGoodCopyFailsUntilItIsWritten(t *testing.T) {
 	}
 }
 
-func TestAFormerOwnerKeepsAKeyWhoseOnlyOtherCopyIsDamaged(t *testing.T) {
-	simulate(t, quorum.Config{N: 1}, func(t *testing.T, c *world) {
-		c.putKeys("a", "v")
-		c.join("d")
-		c.Link("a", "d").Set(sim.Faults{Delay: sim.Constant(100 * time.Millisecond)}) // slows the change down
-		moved := make(chan error)
-		go func() { moved <- c.nodes["a"].Reconfigure(c.within(time.Minute), epoch(1, "a", "b", "c", "d")) }()
-		for c.nodes["d"].Stats().Keys == 0 {
-			c.wait(time.Millisecond)
-		}
-		for e := range c.storages["d"].Scan() {
-			c.damage(e.Key, "d")
-		}
-		require.NoError(t, <-moved)
-		c.wait(20 * time.Second)
-		c.requireKeys("a", "v")
-	})
+func TestAFormerOwnerKeepsAKeyWhoseOtherCopiesAreDamaged(t *testing.T) {
+	members := []string{"a", "b", "c", "d", "e"}
+	for n := 1; n <= 3; n++ {
+		simulate(t, quorum.Config{N: n}, func(t *testing.T, c *world) {
+			c.putKeys("a", "v")
+			c.join("d", "e")
+			c.failing.Store("a", "Delete") // so that a still has its copies when the others are damaged
+			moved := make(chan error, 1)
+			go func() { moved <- c.nodes["b"].Reconfigure(c.within(time.Minute), epoch(1, members...)) }()
+			c.wait(5 * time.Second)
+
+			placed, formerKeys := newRing(t, members...), 0
+			for e := range c.storages["a"].Scan() {
+				if owners := placed.Owners(nil, e.Key, n); !slices.Contains(owners, "a") {
+					c.damage(e.Key, owners...)
+					formerKeys++
+				}
+			}
+			require.NotZero(t, formerKeys)
+			kept := c.nodes["a"].Stats().Keys - formerKeys
+
+			c.failing.Clear()
+			require.NoError(t, <-moved)
+			c.wait(20 * time.Second)
+			c.requireKeys("a", "v")
+			require.Equal(t, kept, c.nodes["a"].Stats().Keys, "a deletes its copies when the owners have good ones")
+		})
+	}
 }
 
 func TestRemovedSiblingsKeepAKeyWhoseOnlyOtherCopyIsDamaged(t *testing.T) {

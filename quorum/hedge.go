@@ -46,7 +46,7 @@ func (r *round) sendForDigests(owners placement.OwnerSet) {
 		return
 	}
 	owners &^= r.Filter(func(_ int, name string) bool { return r.node.peers.isOldRelease(name) })
-	r.sendRequest(&keyRequest{kind: getVersion, key: r.request.key}, owners)
+	r.sendRequest(&keyRequest{kind: peekVersion, key: r.request.key}, owners)
 }
 
 // waitForChosen reports whether the calls in progress reach the goal in time.

@@ -97,6 +97,11 @@ func (m *messenger) exchange(ctx context.Context, to string, q request, reply me
 	return other, size, err
 }
 
+// isRefusal reports whether a call may have failed because the peer does not know the request.
+func isRefusal(err error) bool {
+	return err != nil && (errors.Is(err, errOldRelease) || errors.As(err, new(*transport.RemoteError)))
+}
+
 func (m *messenger) decodeReplyOf(peer string, data []byte, format uint8, reply message) (other *core.Introduction, err error) {
 	other, err = decodeReply(data, format, reply)
 	if failure, ok := err.(*transport.RemoteError); ok { // decodeReply does not wrap it

@@ -53,37 +53,73 @@ func TestNodesFallBackToFormat2(t *testing.T) {
 	})
 }
 
-// A withoutClocks is a Transport whose peers do not know the request for their clocks while old is set.
-type withoutClocks struct {
-	transport.Transport
-	old, fellBack *atomic.Bool
+// A release3 makes peers refuse the requests that release 3 does not know, while old is set.
+type release3 struct {
+	old, fellBack atomic.Bool
+	refused       atomic.Int64
 }
 
-func (w withoutClocks) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
-	const getClock, unknown = 16, 100
+func (r *release3) wrap(tr transport.Transport) transport.Transport { return toRelease3{tr, r} }
+
+type toRelease3 struct {
+	transport.Transport
+	*release3
+}
+
+func (r toRelease3) Unwrap() transport.Transport { return r.Transport }
+
+func (r toRelease3) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
+	const unknownKind = 100
 	if request[0] == 2 {
-		w.fellBack.Store(true)
+		r.fellBack.Store(true)
 	}
-	if w.old.Load() && request[1] == getClock {
+	if r.old.Load() && !quorum.KnownToRelease3(request) {
+		r.refused.Add(1)
 		request = slices.Clone(request)
-		request[1] = unknown
+		request[1] = unknownKind
 	}
-	return w.Transport.Call(ctx, to, service, request)
+	return r.Transport.Call(ctx, to, service, request)
+}
+
+func TestReadsAndWritesGoOnWhenPeersGoBackToRelease3(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		var peers release3
+		c.wrap = peers.wrap
+		c.startWith(c.storages, abc...)
+		c.wait(time.Second)
+		refusedDuringWork := func(value string) int64 {
+			before := peers.refused.Load()
+			c.putKeys("a", value)
+			c.requireKeys("a", value)
+			c.putAndGetAtOnce(20, func(int) string { return value }) // in batches
+			return peers.refused.Load() - before
+		}
+
+		peers.old.Store(true)
+		require.Greater(t, refusedDuringWork("first"), int64(30), "a has not noticed the rollback yet")
+		c.wait(10 * time.Second)
+		require.LessOrEqual(t, refusedDuringWork("second"), int64(6), "each node asks its two peers only for their clocks")
+		require.False(t, peers.fellBack.Load(), "the refusal is no sign of release 2")
+
+		peers.old.Store(false)
+		c.wait(10 * time.Second)
+		require.Zero(t, c.diskReads(func() { c.putKeys("a", "third") }), "after the next upgrade, the index answers again")
+	})
 }
 
 func TestClockOfAPeerThatRefusesTheRequestIsUnknown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var old, fellBack atomic.Bool
+		var peers release3
 		c := newCluster(t, quorum.Config{RepairInterval: time.Second}, abc...)
-		c.wrap = func(tr transport.Transport) transport.Transport { return withoutClocks{tr, &old, &fellBack} }
+		c.wrap = peers.wrap
 		c.startAll(abc...)
 		for _, refuses := range []bool{false, true, false} { // a rollback, and the next upgrade
-			old.Store(refuses)
+			peers.old.Store(refuses)
 			time.Sleep(10 * time.Second)
 			peer := c.stores["a"].Status().Peers[0]
 			require.True(t, peer.Reachable)
 			require.Equal(t, !refuses, peer.ClockKnown)
 		}
-		require.False(t, fellBack.Load(), "the refusal is no sign of release 2")
+		require.False(t, peers.fellBack.Load(), "the refusal is no sign of release 2")
 	})
 }

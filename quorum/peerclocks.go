@@ -118,6 +118,14 @@ func (c *peerClocks) mayRefuse(t int64) bool {
 	return !compared
 }
 
+// mayBeOlderRelease reports whether a peer was asked for its clock, and has not told it.
+func (c *peerClocks) mayBeOlderRelease(peer string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	r, asked := c.readings[peer]
+	return asked && r.answered.IsZero()
+}
+
 // releaseOf returns the version that a peer has sent with its clock, or "".
 func (c *peerClocks) releaseOf(peer string) string {
 	c.mu.Lock()

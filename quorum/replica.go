@@ -133,7 +133,9 @@ func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRe
 	case getRecord:
 		a.record, err = n.records.get(ctx, q.key)
 	case getVersion:
-		a.record.Version, a.digest, err = n.versionOf(ctx, v, q.key)
+		a.record.Version, a.digest, err = n.readVersion(ctx, q.key)
+	case peekVersion:
+		a.record.Version, a.digest, err = n.indexedVersion(ctx, q.key)
 	case putRecord, repairRecord:
 		a.record, err = n.storeInView(ctx, v, q)
 		a.record.Value, a.record.Expires = nil, 0
@@ -150,26 +152,29 @@ func (n *node) handleKeyRequest(ctx context.Context, v *placement.View, q *keyRe
 	return a, nil
 }
 
-// versionOf returns a version that is at least that of the record of a key, or zero if there is no
-// record. The digest is 0 for a record that is lost, so that a write can replace the record but no
-// read takes it for absent.
-func (n *node) versionOf(ctx context.Context, v *placement.View, key string) (_ Version, digest uint64, err error) {
-	// A former owner may delete its copy after this answer, and only a read of the record finds new
-	// damage. So the node reads the record if no other owner has a copy. With Siblings it always
-	// does, because there only former owners ask for a version.
-	mustRead := v.N == 1 || v.Siblings
-	// A Time in the future must not grow with every write, because the marks pass it only slowly.
-	if e, ok := n.records.savedEntry(key); ok && !mustRead && e.Time < n.wallClock.now() {
-		if e.Key == "" {
-			return Version{}, digestOf(key, Record{}), nil
-		}
-		return Version{Time: e.Time + 1}, e.Digest, nil // the index has only the Time
-	}
+// readVersion returns the version of the record of a key, or zero if there is no record. The digest
+// is 0 for a record that is lost, so that a write can replace the record but no read takes it for absent.
+func (n *node) readVersion(ctx context.Context, key string) (_ Version, digest uint64, err error) {
 	record, err := n.records.get(ctx, key)
 	if err != nil && n.records.isLost(key, err) {
 		return Version{}, 0, nil
 	}
 	return record.Version, digestOf(key, record), err
+}
+
+// indexedVersion is like readVersion, but may return a later version. It usually reads no record,
+// and then finds no new damage. So no node may delete a copy because of this answer.
+func (n *node) indexedVersion(ctx context.Context, key string) (_ Version, digest uint64, err error) {
+	switch e, ok := n.records.savedEntry(key); {
+	case !ok:
+		return n.readVersion(ctx, key)
+	case e.Time >= n.wallClock.now(): // such a Time must not grow with every write, because the marks pass it only slowly
+		return n.readVersion(ctx, key)
+	case e.Key == "":
+		return Version{}, digestOf(key, Record{}), nil
+	default:
+		return Version{Time: e.Time + 1}, e.Digest, nil // the index has only the Time
+	}
 }
 
 // storeInView stores the record of a request of the view v, and returns what the node then has.

@@ -271,7 +271,7 @@ func (s *Store) write(ctx context.Context, key string, record Record, after Vers
 // writes of the key, even if their tombstones are removed. current is at least the
 // newest version that the owners have or may have had.
 func (s *Store) newVersion(ctx context.Context, key string, after Version) (v, current Version, err error) {
-	r := s.newRound(keyRequest{kind: getVersion, key: key})
+	r := s.newRound(keyRequest{kind: peekVersion, key: key})
 	defer r.end(nil)
 	if err := r.runHedged(ctx, (*tally).countOverlap); err != nil {
 		return Version{}, Version{}, err

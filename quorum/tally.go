@@ -13,7 +13,7 @@ type ack struct {
 	incarnations []uint64              // of the key's owners, including the replica itself; 0: unknown
 	recovered    [placement.Sides]bool // the replica counts for the key on that side
 	core.Marks
-	digest uint64 // of the record, for getVersion; release 2 sends none, and release 3 none without a record
+	digest uint64 // of the record, for getVersion and peekVersion; release 2 sends none, and release 3 none without a record
 	record Record // the present record; without Value unless the request asked for it
 }
 

@@ -24,7 +24,7 @@ const (
 type requestKind uint8
 
 const (
-	getVersion    requestKind = iota + 1 // keyRequest: return the digest, and the version or a later one
+	getVersion    requestKind = iota + 1 // keyRequest: read the record, and return its version and digest
 	getRecord                            // keyRequest: return the record
 	putRecord                            // keyRequest: store a new write
 	repairRecord                         // keyRequest: store a record that was read from a node
@@ -42,11 +42,13 @@ const (
 	listKeys       // Range: return a listReply
 	keyBatch       // batchRequest: return a batchReply
 
-	// Unknown to release 3, which refuses it:
-	getClock // nothing: return a clockReading
+	// Unknown to release 3, which refuses them:
+	getClock    // nothing: return a clockReading
+	peekVersion // keyRequest: return the digest, and the version or a later one, if possible from the index
 )
 
-func (k requestKind) fitsBatch() bool { return getVersion <= k && k <= repairRecord }
+func (k requestKind) fitsBatch() bool { return k.isRead() || k.isWrite() }
+func (k requestKind) isRead() bool    { return k == getVersion || k == peekVersion || k == getRecord }
 func (k requestKind) isWrite() bool   { return k == putRecord || k == repairRecord }
 
 type header struct {
@@ -74,7 +76,7 @@ func (h *header) code(c *codec.Codec) {
 	if c.Format(core.Format2, core.Format3); c.Decoding && len(c.Data) > 0 {
 		h.format = c.Version
 	}
-	codec.Bounded(c, &h.kind, getClock)
+	codec.Bounded(c, &h.kind, peekVersion)
 	c.Require(h.isKnown())
 	codec.Int(c, &h.view.Epoch)
 	codec.Bounded(c, &h.view.Phase, placement.Stable)

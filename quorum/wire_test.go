@@ -119,6 +119,14 @@ func TestTheFormatsAreFrozen(t *testing.T) {
 	requireGolden(t, "testdata/release3/messages.golden", strings.Join(lines[core.Format3], ""))
 	requireGolden(t, "testdata/release3/kinds.golden", fmt.Sprintln("requests", prepareSibling, releaseSibling, listKeys, keyBatch, "replies", replyDamaged, replyFailed))
 	requireGolden(t, "testdata/release4/clock.golden", fmt.Sprintf("request %d reply %x\n", getClock, encode((&clockReading{time: 300, release: "v1"}).code)))
+	requireGolden(t, "testdata/release4/peek.golden", fmt.Sprintln("request", peekVersion))
+}
+
+// KnownToRelease3 reports whether a node of release 3 can decode a request.
+func KnownToRelease3(request []byte) bool {
+	var q received
+	isNew := func(q *keyRequest) bool { return q.kind > keyBatch }
+	return decode(request, q.decode) == nil && q.kind <= keyBatch && !slices.ContainsFunc(q.batch, isNew)
 }
 
 func TestNewerFormatsAreNotCorrupt(t *testing.T) {
