@@ -165,16 +165,15 @@ func (n *node) readVersion(ctx context.Context, key string) (_ Version, digest u
 // indexedVersion is like readVersion, but may return a later version. It usually reads no record,
 // and then finds no new damage. So no node may delete a copy because of this answer.
 func (n *node) indexedVersion(ctx context.Context, key string) (_ Version, digest uint64, err error) {
-	switch e, ok := n.records.savedEntry(key); {
-	case !ok:
+	e, ok := n.records.savedEntry(key)
+	// A Time in the future must not grow with every write, because the marks pass it only slowly.
+	if !ok || e.Time >= n.wallClock.now() {
 		return n.readVersion(ctx, key)
-	case e.Time >= n.wallClock.now(): // such a Time must not grow with every write, because the marks pass it only slowly
-		return n.readVersion(ctx, key)
-	case e.Key == "":
-		return Version{}, digestOf(key, Record{}), nil
-	default:
-		return Version{Time: e.Time + 1}, e.Digest, nil // the index has only the Time
 	}
+	if e.Key == "" {
+		return Version{}, digestOf(key, Record{}), nil
+	}
+	return Version{Time: e.Time + 1}, e.Digest, nil // the index has only the Time
 }
 
 // storeInView stores the record of a request of the view v, and returns what the node then has.
