@@ -163,7 +163,7 @@ func (n *node) readVersion(ctx context.Context, key string) (_ Version, digest u
 }
 
 // indexedVersion is like readVersion, but may return a later version. It usually reads no record,
-// and then finds no new damage. So no node may delete a copy because of this answer.
+// so it cannot tell that the record is damaged. No node may delete a copy because of this answer.
 func (n *node) indexedVersion(ctx context.Context, key string) (_ Version, digest uint64, err error) {
 	e, ok := n.records.savedEntry(key)
 	// A Time in the future must not grow with every write, because the marks pass it only slowly.

@@ -47,9 +47,11 @@ const (
 	peekVersion // keyRequest: return the digest, and the version or a later one, if possible from the index
 )
 
-func (k requestKind) fitsBatch() bool { return k.isRead() || k.isWrite() }
-func (k requestKind) isRead() bool    { return k == getVersion || k == peekVersion || k == getRecord }
-func (k requestKind) isWrite() bool   { return k == putRecord || k == repairRecord }
+func (k requestKind) fitsBatch() bool {
+	return k == getVersion || k == peekVersion || k == getRecord || k.isWrite()
+}
+
+func (k requestKind) isWrite() bool { return k == putRecord || k == repairRecord }
 
 type header struct {
 	format uint8
