@@ -103,3 +103,24 @@ step_upgrade() {
 	go -C "$tree/verify" test -c -o "$work/4d618e6/pbft" ./pbft
 	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' ./pbft -released-pbft "$work/4d618e6/pbft"
 }
+
+# compare_behaviour [COMMIT [FLAG...]] runs the situations of verify/behaviour against the commit, by
+# default the last release, and against the checkout, or against the commit $NEW if that is set.
+compare_behaviour() {
+	has_history || return 0
+	local old=${1:-$(tail -n 1 .ci/releases)}
+	unpack "$old"
+	build_situations "$tree" old
+	tree=$top
+	[ -z "${NEW:-}" ] || unpack "$NEW"
+	build_situations "$tree" new
+	go -C verify build -o "$bin/compare" ./behaviour/compare
+	"$bin/compare" "$old" "$bin/old" "$bin/new" /dev/null
+}
+
+# build_situations TREE NAME builds $bin/NAME, with the library in the folder TREE.
+build_situations() {
+	sed "s#=> \.\./#=> $1/#" verify/go.mod >"$work/$2.mod"
+	cp verify/go.sum "$work/$2.sum"
+	go -C verify test -c -mod=mod -modfile "$work/$2.mod" -o "$bin/$2" ./behaviour
+}
