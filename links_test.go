@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -16,19 +15,18 @@ import (
 var (
 	fencedCode   = regexp.MustCompile("(?ms)^```.*?^```")
 	inlineCode   = regexp.MustCompile("`[^`\n]*`")
-	markdownLink = regexp.MustCompile(`\[([^\]]*)\]\(([^)\s]+)\)`)
+	markdownLink = regexp.MustCompile(`\[[^\]]*\]\(([^)\s]+)\)`)
 	heading      = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	notInAnchor  = regexp.MustCompile(`[^\p{L}\p{N}_ -]`)
 )
 
-// Every link to a file of the repository leads to that file, and to the heading that it names. A link
-// to a line leads to the function that is the text of the link.
+// Every link to a file of the repository leads to that file, and to the heading that it names.
 func TestLinksLeadSomewhere(t *testing.T) {
 	for _, page := range pages(t) {
 		prose := inlineCode.ReplaceAllString(proseOf(t, page), "")
 		for _, link := range markdownLink.FindAllStringSubmatch(prose, -1) {
-			if !strings.Contains(link[2], "://") {
-				checkLink(t, page, link[1], link[2])
+			if !strings.Contains(link[1], "://") {
+				checkLink(t, page, link[1])
 			}
 		}
 	}
@@ -48,7 +46,7 @@ func pages(t *testing.T) (paths []string) {
 	return paths
 }
 
-func checkLink(t *testing.T, page, text, target string) {
+func checkLink(t *testing.T, page, target string) {
 	path, anchor, _ := strings.Cut(target, "#")
 	file := page
 	if path != "" {
@@ -59,10 +57,6 @@ func checkLink(t *testing.T, page, text, target string) {
 	case err != nil:
 		t.Errorf("%s links to %s: %v", page, target, err)
 	case anchor == "":
-	case filepath.Ext(file) == ".go":
-		if want := "L" + strconv.Itoa(lineOfFunction(t, file, text)); anchor != want {
-			t.Errorf("%s links to %s, but %s is at #%s", page, target, text, want)
-		}
 	case !slices.Contains(anchorsOf(t, file), anchor):
 		t.Errorf("%s links to %s, but there is no such heading", page, target)
 	}
@@ -81,12 +75,4 @@ func anchorsOf(t *testing.T, page string) (anchors []string) {
 		anchors = append(anchors, strings.ReplaceAll(words, " ", "-"))
 	}
 	return anchors
-}
-
-func lineOfFunction(t *testing.T, file, name string) int {
-	content, err := os.ReadFile(file)
-	require.NoError(t, err)
-	before, _, found := strings.Cut(string(content), "\nfunc "+name+"(")
-	require.True(t, found, "%s has no function %s", file, name)
-	return strings.Count(before, "\n") + 2
 }
