@@ -26,7 +26,7 @@ check_changes() {
 	run_step api
 	echo
 	echo "Only the whole run has the tests of verify and bench, fuzzing of unchanged packages, other platforms,"
-	echo "stored data, upgrades and installs. It is also the only check of a change in .ci."
+	echo "stored data, upgrades, behaviour and installs. It is also the only check of a change in .ci."
 }
 
 # find_affected_packages writes $work/affected with a line "MODULE FOLDER" for each package that has

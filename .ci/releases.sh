@@ -104,23 +104,34 @@ step_upgrade() {
 	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' ./pbft -released-pbft "$work/4d618e6/pbft"
 }
 
-# compare_behaviour [COMMIT [FLAG...]] runs the situations of verify/behaviour against the commit, by
-# default the last release, and against the checkout, or against the commit $NEW if that is set.
+# verify/behaviour/doc.go describes the comparison and its settings.
+step_behaviour() { compare_behaviour "$(tail -n 1 .ci/releases)"; }
+
+step_behaviour-sample() { compare_behaviour "$(tail -n 1 .ci/releases)" -sample 8; }
+
+# compare_behaviour COMMIT [FLAG...] runs the same situations against the commit and the checkout.
 compare_behaviour() {
 	has_history || return 0
-	local old=${1:-$(tail -n 1 .ci/releases)}
-	unpack "$old"
-	build_situations "$tree" old
-	tree=$top
-	[ -z "${NEW:-}" ] || unpack "$NEW"
-	build_situations "$tree" new
+	local old trades=verify/behaviour/trades
+	old=$(short_hash "$1")
+	build_situations old "$old"
+	if [ -n "${NEW:-}" ]; then
+		trades=
+		build_situations new "$(short_hash "$NEW")"
+	else
+		go -C verify test -c -o "$bin/new" ./behaviour
+	fi
 	go -C verify build -o "$bin/compare" ./behaviour/compare
-	"$bin/compare" "$old" "$bin/old" "$bin/new" /dev/null
+	"$bin/compare" -commit "$old" -old "$bin/old" -new "$bin/new" -trades "$trades" "${@:2}"
 }
 
-# build_situations TREE NAME builds $bin/NAME, with the library in the folder TREE.
+# short_hash COMMIT prints the seven digits by which .ci/releases names a commit.
+short_hash() { git rev-parse --verify "$1^{commit}" | cut -c 1-7; }
+
+# build_situations NAME COMMIT builds $bin/NAME from the situations of the checkout and the library of the commit.
 build_situations() {
-	sed "s#=> \.\./#=> $1/#" verify/go.mod >"$work/$2.mod"
-	cp verify/go.sum "$work/$2.sum"
-	go -C verify test -c -mod=mod -modfile "$work/$2.mod" -o "$bin/$2" ./behaviour
+	unpack "$2"
+	TREE=$tree awk '$1 == "replace" { $4 = "\"" ENVIRON["TREE"] substr($4, 3) "\"" } 1' verify/go.mod >"$work/$1.mod"
+	cp verify/go.sum "$work/$1.sum"
+	go -C verify test -c -mod=mod -modfile "$work/$1.mod" -tags "at_$2" -o "$bin/$1" ./behaviour
 }

@@ -1,14 +1,15 @@
-// Package behaviour runs seeded situations and prints what each one cost. It asserts nothing:
-// behaviour-kept builds it against a release and against the checkout, and compares the two.
-//
-// BEHAVIOUR_SEED is the first seed, BEHAVIOUR_SEEDS their number, and BEHAVIOUR_ONLY a regular
-// expression that selects families. BEHAVIOUR_ROUND changes the luck within a situation.
 package behaviour
+
+// This file runs the situations of a family, and prints their costs for the command compare. That
+// command sets BEHAVIOUR_ONLY to a regular expression that selects families, BEHAVIOUR_SEED to the
+// first seed, BEHAVIOUR_SEEDS to the number of seeds, and BEHAVIOUR_ROUND to a number that changes
+// the luck within a situation. With BEHAVIOUR_LIST, the families only print their names.
 
 import (
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -21,7 +22,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/verify/behaviour/internal/report"
 )
+
+// situationLimit is the real time after which a situation counts as crashed.
+const situationLimit = 2 * time.Minute
 
 // A situation is drawn from a seed. Draw all of it before anything runs, on one goroutine, so that
 // both trees meet the same one. The methods that record may be called from any goroutine.
@@ -35,66 +43,99 @@ type situation struct {
 	measures map[string]float64
 }
 
-// situations runs a family on virtual time, once for each seed. Seeds is its default number of seeds.
-// It adds the measures alloc_kb, and stuck if goroutines stay blocked for ever.
+// situations runs a family in a synctest bubble, once for each seed. It adds the measure stuck,
+// which is 1 if goroutines stay blocked.
 func situations(t *testing.T, family string, seeds int, run func(*testing.T, *situation)) {
-	realSituations(t, family, seeds, func(t *testing.T, s *situation) {
+	simulatedSituations(t, family, seeds, func(t *testing.T, s *situation) {
 		defer func() {
-			if p := recover(); p != nil {
-				if !strings.Contains(fmt.Sprint(p), "deadlock") {
-					panic(p)
-				}
-				s.cost("stuck", 1)
+			p := recover()
+			if p == nil {
+				return
 			}
+			// The panic of synctest has no exported type. Any other panic counts as a crash.
+			if !strings.HasPrefix(fmt.Sprint(p), "deadlock") {
+				panic(p)
+			}
+			s.cost("stuck", 1)
 		}()
-		s.cost("stuck", 0)
 		synctest.Test(t, func(t *testing.T) { run(t, s) })
 	})
 }
 
-// realSituations is situations without a synctest bubble.
+// simulatedSituations runs a family that starts the simulator itself.
+func simulatedSituations(t *testing.T, family string, seeds int, run func(*testing.T, *situation)) {
+	runFamily(t, report.Family{Name: family, Seeds: seeds}, run)
+}
+
+// realSituations runs a family in real time. The load of the machine can change its measures, so
+// the sample that decides what lands leaves it out.
 func realSituations(t *testing.T, family string, seeds int, run func(*testing.T, *situation)) {
+	runFamily(t, report.Family{Name: family, Seeds: seeds, RealTime: true}, run)
+}
+
+// runFamily prints the result of each selected seed of a family.
+func runFamily(t *testing.T, family report.Family, run func(*testing.T, *situation)) {
 	only, isSet := os.LookupEnv("BEHAVIOUR_ONLY")
 	if !isSet {
 		t.Skip("only .ci/run behaviour runs the situations")
 	}
-	if !regexp.MustCompile(only).MatchString(family) {
+	if !regexp.MustCompile(only).MatchString(family.Name) {
 		return
 	}
-	first, count := setting("BEHAVIOUR_SEED", 1), setting("BEHAVIOUR_SEEDS", seeds)
+	family.FirstSeed = setting(t, "BEHAVIOUR_SEED", 1)
+	family.Seeds = setting(t, "BEHAVIOUR_SEEDS", family.Seeds)
 	if os.Getenv("BEHAVIOUR_LIST") != "" {
-		fmt.Println("FAMILY", family, first, count)
+		printLine(t, report.Line{Family: &family})
 		return
 	}
-	name := fnv.New64a()
-	name.Write([]byte(family))
-	for seed := first; seed < first+count; seed++ {
-		s := &situation{
-			Rand: rand.New(rand.NewPCG(uint64(seed), name.Sum64())), Seed: seed,
-			Inner: uint64(seed)<<20 + uint64(setting("BEHAVIOUR_ROUND", 0)), measures: map[string]float64{},
-		}
-		watchdog := time.AfterFunc(2*time.Minute, func() { panic("the situation does not end") })
-		var before, after runtime.MemStats
-		runtime.ReadMemStats(&before)
-		t.Run(fmt.Sprint(family, "/", seed), func(t *testing.T) { run(t, s) })
-		runtime.ReadMemStats(&after)
-		watchdog.Stop()
-		s.cost("alloc_kb", float64((after.TotalAlloc-before.TotalAlloc)>>10))
-		s.mu.Lock()
-		line, err := json.Marshal(map[string]any{"family": family, "seed": seed, "situation": strings.Join(s.words, "; "), "measures": s.measures})
-		s.mu.Unlock()
-		if err != nil {
-			t.Fatal(err)
-		}
-		fmt.Printf("MEASURE %s\n", line)
+	for i := range family.Seeds {
+		result := runSituation(t, family.Name, family.FirstSeed+i, run)
+		printLine(t, report.Line{Result: &result})
 	}
 }
 
-func setting(name string, otherwise int) int {
-	if n, err := strconv.Atoi(os.Getenv(name)); err == nil {
-		return n
+// runSituation adds the measure alloc_kb, and the measure crashed if the test fails.
+func runSituation(t *testing.T, family string, seed int, run func(*testing.T, *situation)) report.Result {
+	name := fnv.New64a()
+	name.Write([]byte(family))
+	s := &situation{
+		Rand:     rand.New(rand.NewPCG(uint64(seed), name.Sum64())),
+		Seed:     seed,
+		Inner:    uint64(seed)<<20 + uint64(setting(t, "BEHAVIOUR_ROUND", 0)),
+		measures: map[string]float64{},
 	}
-	return otherwise
+	watchdog := time.AfterFunc(situationLimit, func() { panic("the situation does not end") })
+	defer watchdog.Stop()
+
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	passed := t.Run(fmt.Sprint(family, "/", seed), func(t *testing.T) { run(t, s) })
+	runtime.ReadMemStats(&after)
+	s.cost("alloc_kb", float64((after.TotalAlloc-before.TotalAlloc)>>10))
+	if !passed {
+		s.cost(report.Crashed, 1)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return report.Result{Seed: seed, Situation: strings.Join(s.words, "; "), Measures: maps.Clone(s.measures)}
+}
+
+func printLine(t *testing.T, line report.Line) {
+	text, err := json.Marshal(line)
+	require.NoError(t, err)
+	fmt.Printf("%s%s\n", report.Prefix, text)
+}
+
+// setting returns the number in an environment variable.
+func setting(t *testing.T, name string, otherwise int) int {
+	text := os.Getenv(name)
+	if text == "" {
+		return otherwise
+	}
+	n, err := strconv.Atoi(text)
+	require.NoError(t, err, "%s must be a whole number", name)
+	return n
 }
 
 // say adds words to the description. They must depend on the seed alone.
@@ -105,7 +146,7 @@ func (s *situation) say(format string, args ...any) {
 }
 
 // cost adds to a measure. Lower is better, and a measure that is left out is zero.
-// The name chooses the tolerance: see tolerance in compare/main.go.
+// The package comment says how the name selects the tolerance.
 func (s *situation) cost(name string, value float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
