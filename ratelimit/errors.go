@@ -60,6 +60,25 @@ func (e *LimitedError) Is(target error) bool {
 // contextEnded returns the error of an event whose context ended before it was allowed.
 func contextEnded(ctx context.Context) error { return callerror.Reject(contexterror.Of(ctx)) }
 
+// waitEnded returns the error of a waiter whose context has ended. A context can time out without
+// having reported a deadline, as that of an attempt in retry.RoundTripper does. The error then tells
+// package retry when to try again.
+func waitEnded(ctx context.Context, retryAfter time.Duration) error {
+	if !errors.Is(ctx.Err(), context.DeadlineExceeded) {
+		return contextEnded(ctx)
+	}
+	return callerror.Reject(&waitTimeout{contexterror.Of(ctx), retryAfter})
+}
+
+type waitTimeout struct {
+	err        error
+	retryAfter time.Duration
+}
+
+func (e *waitTimeout) Error() string             { return e.err.Error() }
+func (e *waitTimeout) Unwrap() error             { return e.err }
+func (e *waitTimeout) RetryAfter() time.Duration { return e.retryAfter }
+
 // invalid returns an error in the form of package internal/validate, for values that
 // are not fields of a configuration.
 func invalid(name string, value any, bound string) error {
