@@ -113,10 +113,18 @@ func (p *Permit) Answered() {
 // endsWithAnswer reports whether the permit is in use, and ends with the call's first answer.
 func (p *Permit) endsWithAnswer() bool { return p.owner != nil && !p.owner.heldUntilBodyEnds() }
 
-// isOfBreaker reports whether a Breaker has issued the permit, also through a Guard that wraps it.
-func (p *Permit) isOfBreaker() bool {
-	_, ok := p.owner.(*generation)
-	return ok
+// ignoresAsRepeated reports whether a Breaker has issued the permit, also through a Guard that wraps
+// it, and the failure only repeats one that has been counted. If every dial of a request counted, a
+// short outage would open the breakers of all backends.
+func (p *Permit) ignoresAsRepeated(ctx context.Context, reason callerror.Reason, err error) bool {
+	g, ok := p.owner.(*generation)
+	if !ok {
+		return false
+	}
+	if repeated, ofOneBackend := callerror.IsRepeatedFailure(err); repeated {
+		return ofOneBackend || !g.breaker.config.hasWindow()
+	}
+	return callerror.IsUnconnectedFailover(ctx, reason)
 }
 
 // Report gives the permit back with an outcome that the caller has decided on.
@@ -135,7 +143,7 @@ func (p *Permit) outcome(ctx context.Context, result any, err error) Outcome {
 	switch {
 	case reason == callerror.Rejected:
 		return Ignored
-	case p.isOfBreaker() && callerror.IsRepeatedFailure(err):
+	case p.ignoresAsRepeated(ctx, reason, err):
 		return Ignored
 	case reason == callerror.Canceled:
 		return Canceled

@@ -143,22 +143,23 @@ func (g *generation) recordOutcome(r result, err error) {
 		if g.state == HalfOpen {
 			g.recordProbe(r)
 		} else {
-			g.recordCall(r)
+			g.recordCall(r, err)
 		}
 	}
 }
 
 // recordCall counts a call of the closed breaker, and opens the breaker if a condition is
 // met. The caller holds Breaker.mu.
-func (g *generation) recordCall(r result) {
+func (g *generation) recordCall(r result, err error) {
 	b := g.breaker
 	cause := Cause("")
+	repeated, _ := callerror.IsRepeatedFailure(err)
 	if b.config.Consecutive > 0 {
 		switch r.outcome {
 		case Success:
 			g.consecutive.Store(0)
 		case Failure:
-			if int(g.consecutive.Add(1)) >= b.config.Consecutive {
+			if !repeated && int(g.consecutive.Add(1)) >= b.config.Consecutive {
 				cause = CauseConsecutive
 			}
 		}

@@ -16,3 +16,22 @@ func CanFailOver(ctx context.Context) bool {
 	pool, ok := ctx.Value(PoolKey{}).(Pool)
 	return ok && pool.HasUntried()
 }
+
+// A Failover is a call that a balancer makes because it could not connect to another backend.
+type Failover interface {
+	// IsConnecting reports whether the call is known to wait for its connection.
+	IsConnecting() bool
+}
+
+// FailoverKey is the key of a Failover in its context.
+type FailoverKey struct{}
+
+// IsUnconnectedFailover reports whether a call that failed for this reason was a Failover that got
+// no connection either.
+func IsUnconnectedFailover(ctx context.Context, reason Reason) bool {
+	if reason != NotSent && reason != TimedOut {
+		return false
+	}
+	failover, ok := ctx.Value(FailoverKey{}).(Failover)
+	return ok && (reason == NotSent || failover.IsConnecting())
+}

@@ -18,7 +18,8 @@ import (
 // GuardUnary returns an interceptor that makes a call only if the guard allows it. Use it with a
 // breaker.Breaker for the service, so that calls fail at once while the whole service is down.
 // The balancer deals with single servers that fail. While a server is left that has not failed since
-// the last success, a Breaker counts failures in a row as one.
+// the last success, Config.Consecutive counts failures in a row as one. A window leaves them out only
+// while all of them come from one server.
 //
 // If the guard rejects a call, the error matches breaker.ErrRejected, and its code is Unavailable.
 // The package documentation says which codes of other errors count as failures.

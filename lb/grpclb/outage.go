@@ -46,10 +46,7 @@ func (f *outageFilter) watch(ctx context.Context) (context.Context, func(error) 
 			if r == nil {
 				return err
 			}
-			repeated := f.recordFailure(r)
-			if repeated {
-				return callerror.RepeatedFailure(err)
-			}
+			return f.recordFailure(r, err)
 		}
 		return err
 	}
@@ -61,17 +58,20 @@ func (f *outageFilter) recordSuccess() {
 	f.failed = nil
 }
 
-// recordFailure reports whether the failure follows another one, while a server that has not failed
-// can take calls.
-func (f *outageFilter) recordFailure(r *route) (repeated bool) {
+// recordFailure returns err. It marks err as repeated if it follows another failure, while a server
+// that has not failed can take calls.
+func (f *outageFilter) recordFailure(r *route, err error) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.failed == nil {
 		f.failed = map[string]bool{r.server: true}
-		return false
+		return err
 	}
 	f.failed[r.server] = true
-	return r.picker.hasAlternativeTo(f.failed)
+	if !r.picker.hasAlternativeTo(f.failed) {
+		return err
+	}
+	return callerror.RepeatedFailure(err, len(f.failed) == 1)
 }
 
 // hasAlternativeTo reports whether another server can take calls. A server without a share, such as

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -47,4 +48,49 @@ func testOutage(t *testing.T, wrap func(breaker.Guard) breaker.Guard) {
 			require.Equal(t, want, b.Stats().Opened, "failing servers: %s", failing)
 		})
 	}
+}
+
+// The servers take turns, and all of them fail three calls of four.
+func TestWindowCountsTheFailuresOfSeveralServers(t *testing.T) {
+	for rate, want := range map[float64]uint64{0.7: 1, 0.8: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			b, err := breaker.New(breaker.Config{WindowCalls: 40, MinimumCalls: 40, FailureRate: rate, Consecutive: 3})
+			require.NoError(t, err)
+			var calls atomic.Int64
+			p := &pool{handle: func(context.Context, string) error {
+				if calls.Add(1)%4 != 0 {
+					return status.Error(codes.Internal, "the database is overloaded")
+				}
+				return nil
+			}}
+			p.start(t, "robin", grpc.WithUnaryInterceptor(grpclb.GuardUnary(b)))
+			for range 40 {
+				_, _ = p.get(t.Context(), "")
+			}
+			require.EqualValues(t, 30, b.Stats().Failures)
+			require.Equal(t, want, b.Stats().Opened, "FailureRate %v", rate)
+		})
+	}
+}
+
+func TestOneServerDoesNotOpenABreakerWithAWindow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, err := breaker.New(breaker.Config{WindowCalls: 10, MinimumCalls: 10})
+		require.NoError(t, err)
+		p := &pool{handle: func(_ context.Context, server string) error {
+			time.Sleep(time.Millisecond)
+			if server == "a" {
+				return status.Error(codes.Unavailable, "no database")
+			}
+			time.Sleep(time.Second)
+			return nil
+		}}
+		p.start(t, "parley", grpc.WithUnaryInterceptor(grpclb.GuardUnary(b)))
+		var calls sync.WaitGroup
+		for range 60 {
+			calls.Go(func() { _, _ = p.get(t.Context(), "") })
+		}
+		calls.Wait()
+		require.Zero(t, b.Stats().Opened)
+	})
 }
