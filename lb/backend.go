@@ -109,6 +109,7 @@ type backend struct {
 	streams       atomic.Int64 // calls in flight that have been answered
 	latency       latencyEstimate
 	failures      atomic.Uint32 // in a row
+	unreachable   atomic.Bool   // the latest call got no connection
 	throttling    throttling
 	intervalCalls callCounts // of the current EjectionConfig.Interval
 	_             [64]byte

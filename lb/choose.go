@@ -7,6 +7,10 @@ import "math"
 func (s *snapshot) choose(b *Balancer, r *Request, now int64) *backend {
 	switch b.policy {
 	case roundRobin, weighted:
+		if r.failedDials() > 0 {
+			// If the further dials took turns, all requests could begin with the same backend.
+			return s.turns[b.random()%uint64(len(s.turns))]
+		}
 		return s.turns[b.turn.Add(1)%uint32(len(s.turns))]
 	case random:
 		return s.aliases[s.aliases.draw(uint32(b.random()))].backend
@@ -107,8 +111,14 @@ func (s *snapshot) lowestLatencyOfFour(b *Balancer, now int64) *backend {
 // use have been tried, it returns an untried backup. Once those have been tried as well, it
 // returns any backend that has not refused this attempt, an ejected one last, or nil if there is none.
 func (s *snapshot) chooseUntried(b *Balancer, r *Request, now int64) *backend {
+	refused := r.refusedBackends()
 	if r.Tried == nil {
-		r.Tried = r.refused
+		r.Tried = refused
+	}
+	if r.failedDials() == maxFailedDials-1 && b.policy != policyFunc {
+		if be := s.takeReachable(b, r.Tried); be != nil {
+			return be
+		}
 	}
 	if !r.Tried.containsAll(s.backends) {
 		return s.takeUntried(b, r, now)
@@ -116,13 +126,46 @@ func (s *snapshot) chooseUntried(b *Balancer, r *Request, now int64) *backend {
 	if be := s.takeUntriedBackup(b.random(), r.Tried); be != nil {
 		return be
 	}
-	if r.Tried == r.refused {
+	if r.Tried == refused {
 		return s.takeEjected(r.refused)
 	}
-	if r.Tried = r.refused; r.Tried == nil {
+	if r.Tried = refused; r.Tried == nil {
 		return s.choose(b, r, now)
 	}
 	return s.chooseUntried(b, r, now)
+}
+
+// takeReachable chooses the backend for the last dial of a request, and adds it to tried. It is a random
+// untried one whose latest dial has not failed: one in use, or else a backup with the best priority.
+// The result is nil if there is none.
+func (s *snapshot) takeReachable(b *Balancer, tried *Tried) *backend {
+	isCandidate := func(be *backend) bool { return !be.unreachable.Load() && !tried.contains(be) }
+	be := drawFromBestPriority(b, s.backends, isCandidate)
+	if be == nil {
+		be = drawFromBestPriority(b, s.backups, isCandidate)
+	}
+	if be != nil {
+		tried.add(be)
+	}
+	return be
+}
+
+// drawFromBestPriority returns a random one of the candidates with the best priority, or nil.
+func drawFromBestPriority(b *Balancer, backends []*backend, isCandidate func(*backend) bool) (drawn *backend) {
+	var count uint64
+	for _, be := range backends {
+		if drawn != nil && be.priority() > drawn.priority() || !isCandidate(be) {
+			continue
+		}
+		if drawn != nil && be.priority() < drawn.priority() {
+			count = 0
+		}
+		count++
+		if b.random()%count == 0 {
+			drawn = be
+		}
+	}
+	return drawn
 }
 
 // takeUntried returns a backend in use that is not in r.Tried, and adds it. It asks the policy a few
@@ -162,11 +205,14 @@ func (s *snapshot) takeUntriedBackup(random uint64, tried *Tried) *backend {
 	return be
 }
 
-// takeEjected returns an ejected backend that is not in refused, and adds it. It returns nil if there
-// is none. The backend may have recovered, for example during a rolling restart.
-func (s *snapshot) takeEjected(refused *Tried) *backend {
+// takeEjected returns an ejected backend that has not refused, or nil if there is none. The backend may
+// have recovered, for example during a rolling restart. If only a guard keeps the call from a backend
+// that works, the call must not fail on a broken one. It may then risk no more than a failed dial.
+func (s *snapshot) takeEjected(refused *refusals) *backend {
 	for _, be := range s.ejected {
-		if refused.add(be) {
+		isHarmless := refused.failsOver && be.unreachable.Load()
+		if (isHarmless || !refused.byGuard) && refused.backends.add(be) {
+			refused.tookEjected = true
 			return be
 		}
 	}

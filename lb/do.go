@@ -34,7 +34,7 @@ func Do[T any](ctx context.Context, b *Balancer, r Request, f func(ctx context.C
 			return result, b.allowFailover(r, err)
 		}
 		refusal = err
-		r.refusedBy(pick.backend)
+		r.refusedBy(pick.backend, err)
 	}
 }
 

@@ -50,8 +50,8 @@
 //     not idempotent, such as payments, the backends then need a shared retry.Store. Otherwise
 //     a request can be carried out twice.
 //   - Calls that your own side refuses, such as an open circuit breaker or a rate limit, go to
-//     the next backend. With [RoundTripper], so do requests that cannot connect. Neither refused
-//     nor cancelled calls count as failures.
+//     the next backend. With [RoundTripper], so do requests that cannot connect, up to five
+//     times. Neither refused nor cancelled calls count as failures.
 //     docs/resilience.md shows the layers of a call in the right order.
 //   - A backend that answers 429 is not ejected. LatencyAware, PowerOfTwo and LeastConnections
 //     send it few calls. The other policies keep their shares and keys.

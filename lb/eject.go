@@ -139,7 +139,7 @@ const roundingTolerance = 1e-6
 
 // eject ejects a backend and reports whether it did. It does nothing if the backend has been
 // removed or is already ejected. If EjectionConfig.MaxShare is reached, it ejects only a backend that
-// is unreachable or that backups can replace. b.mu must be held.
+// backups can replace, or an unreachable one for which there is an alternative. b.mu must be held.
 func (b *Balancer) eject(be *backend, now int64, unreachable bool) bool {
 	if b.backends[be.name] != be || be.ejection.active() || len(b.order) < 2 {
 		return false
@@ -154,13 +154,38 @@ func (b *Balancer) eject(be *backend, now int64, unreachable bool) bool {
 	switch {
 	case ejected < limit, b.backupsCanReplace(be):
 		be.ejection.begin(&b.config.Ejection, now)
-	case unreachable:
+	case unreachable && b.hasAlternativeTo(be):
 		be.ejection.beginBeyondShare(&b.config.Ejection, now)
 	default:
 		return false
 	}
 	b.ejections++
 	return true
+}
+
+// staleFactor is how many times more failures in a row than an unreachable backend another one needs
+// to be ejected in its favour. The first backend has had so few calls that it may have recovered.
+const staleFactor = 20
+
+// hasAlternativeTo reports whether another backend may accept the calls of an unreachable one. Otherwise
+// the whole service is down, and an ejection would only lead to panic mode. For the last available
+// backend, that mode is the alternative, because the ejected ones may have recovered.
+func (b *Balancer) hasAlternativeTo(be *backend) bool {
+	if len(b.current.Load().backups) > 0 {
+		return true
+	}
+	isLast := be.state() == Available
+	fewFailures := be.failures.Load() / staleFactor
+	for _, other := range b.order {
+		if other == be || other.state() != Available {
+			continue
+		}
+		if !other.unreachable.Load() || other.failures.Load() < fewFailures {
+			return true
+		}
+		isLast = false
+	}
+	return isLast
 }
 
 // backupsCanReplace reports whether all backends with the priority of be are failing, and backups

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptrace"
 	"sync/atomic"
 
 	"github.com/parley-go/parley/internal/callerror"
@@ -27,7 +26,8 @@ import (
 //
 // If next cannot connect to a backend, or a guard in next such as an open breaker refuses the request,
 // the request goes to the next backend. That is safe with every method, because nothing was sent. The
-// RoundTripper returns such an error only after it has tried each backend once. As for every
+// RoundTripper returns such an error once it has tried each backend, or could not connect to six. A
+// breaker.Breaker in next counts only the first failed dial of a request. As for every
 // http.RoundTripper, next must make a single HTTP transaction, so it must not follow redirects.
 //
 // Status 500 and above counts as a failure of the backend, except 501 and 505. A backend that answers
@@ -86,6 +86,7 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 	attempt, bodies := httpwrap.NewBodies(req)
 	defer bodies.Release()
 	var refusal error
+	var laterDials []failedDial // those that have failed after the first one of the request
 	for {
 		forwarded := *attempt
 		pick, err := t.balancer.Pick(r)
@@ -98,32 +99,36 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 			}
 			return nil, err
 		}
-		resp, err := t.send(ctx, &forwarded, &pick)
+		var heldBack *[]failedDial
+		if r.followsFailedDial() {
+			heldBack = &laterDials
+		}
+		resp, err := t.send(ctx, &forwarded, &pick, heldBack)
 		if resp != nil {
 			resp.Request = req // http.Client resolves relative redirects against this URL
+			// These count only now, so that an outage of the whole service does not eject backends faster.
+			for _, dial := range laterDials {
+				dial.backend.recordFailure(dial.version, true)
+			}
 		}
 		if !isRefusal(ctx, err) {
 			return resp, t.balancer.allowFailover(r, err)
 		}
-		refusal = refusalToReturn(refusal, err)
-		r.refusedBy(pick.backend)
+		r.refusedBy(pick.backend, err)
+		r.refused.failsOver = true
+		refusal = r.refused.refusalToReturn(refusal, err)
+		if r.failedDials() == maxFailedDials {
+			return nil, refusal
+		}
 		if attempt, err = bodies.Repeat(); err != nil {
 			return nil, refusal
 		}
 	}
 }
 
-// refusalToReturn chooses the error for the case that all backends refuse. It prefers a failed
-// connection to the refusal of a guard, because package retry tries again only after the former.
-func refusalToReturn(earlier, latest error) error {
-	if earlier != nil && !callerror.IsRejected(earlier) && callerror.IsRejected(latest) {
-		return earlier
-	}
-	return latest
-}
-
-// send sends a request to the picked backend. The pick ends with the body of the response.
-func (t *roundTripper) send(ctx context.Context, req *http.Request, pick *Pick) (resp *http.Response, err error) {
+// send sends a request to the picked backend. The pick ends with the body of the response. If an
+// earlier dial of the request has failed, heldBack is set: see Pick.endOrHoldBack.
+func (t *roundTripper) send(ctx context.Context, req *http.Request, pick *Pick, heldBack *[]failedDial) (resp *http.Response, err error) {
 	returned := false
 	defer func() {
 		if !returned {
@@ -139,33 +144,17 @@ func (t *roundTripper) send(ctx context.Context, req *http.Request, pick *Pick) 
 	if t.UsesProxy(req) {
 		req.Host = url.Host // net/http asks the proxy for this host
 	}
-	resp, err = t.sendAndTrace(req)
+	trace := new(sendTrace)
+	resp, err = t.Send(req.WithContext(trace.attach(ctx, heldBack != nil)))
 	returned = true
 	if err != nil {
-		pick.end(ctx, err)
+		err = trace.markIfSent(req.Method, err)
+		pick.endOrHoldBack(ctx, err, heldBack)
 		return resp, err
 	}
 	pick.Answered()
 	endWithBody(ctx, req.Method, resp, pick)
 	return resp, nil
-}
-
-// sendAndTrace sends a request. If a connection breaks, http.Transport sends a request with an
-// idempotency key again, and returns only the error of the second dial. sendAndTrace marks that error
-// as sent, because another backend may not know the key.
-func (t *roundTripper) sendAndTrace(req *http.Request) (*http.Response, error) {
-	_, hasKey := req.Header["Idempotency-Key"]
-	_, hasOtherKey := req.Header["X-Idempotency-Key"]
-	if !hasKey && !hasOtherKey {
-		return t.Send(req)
-	}
-	var written atomic.Bool
-	trace := &httptrace.ClientTrace{WroteHeaders: func() { written.Store(true) }}
-	resp, err := t.Send(req.WithContext(httptrace.WithClientTrace(req.Context(), trace)))
-	if written.Load() && callerror.SafeToRepeat(err) && !callerror.IsRejected(err) {
-		err = callerror.WithNotSent(err, false)
-	}
-	return resp, err
 }
 
 // endWithBody ends the pick when the body of the response ends.

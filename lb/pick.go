@@ -19,15 +19,7 @@ type Request struct {
 	// nil if the request is sent only once.
 	Tried *Tried
 
-	refused *Tried // the backends that have refused this attempt: see isRefusal
-}
-
-// refusedBy makes the next Pick choose another backend than this one.
-func (r *Request) refusedBy(be *backend) {
-	if r.refused == nil {
-		r.refused = new(Tried)
-	}
-	r.refused.add(be)
+	refused *refusals // nil until a backend has refused this attempt
 }
 
 // A Pick is the backend chosen for one call. Call Done when the call has ended. A Pick
@@ -59,6 +51,9 @@ func (b *Balancer) Pick(r Request) (Pick, error) {
 		tried := r.Tried // chooseUntried may replace it
 		be = s.chooseUntried(b, &r, now)
 		if tried != nil {
+			if be != nil && r.refused != nil {
+				tried.add(be)
+			}
 			tried.hasUntried.Store(!tried.containsAll(s.backends) || !tried.containsAll(s.backups))
 		}
 	}
@@ -125,7 +120,16 @@ func (p *Pick) Answered() {
 func (p *Pick) Done(err error) { p.end(context.Background(), err) }
 
 // end is Done for a call that was made with ctx.
-func (p *Pick) end(ctx context.Context, err error) {
+func (p *Pick) end(ctx context.Context, err error) { p.endOrHoldBack(ctx, err, nil) }
+
+// A failedDial is a failure that does not count towards ejection yet.
+type failedDial struct {
+	backend *backend
+	version uint64 // as in Pick
+}
+
+// endOrHoldBack is like end. Unless heldBack is nil, it adds a failed dial there instead of counting it.
+func (p *Pick) endOrHoldBack(ctx context.Context, err error, heldBack *[]failedDial) {
 	be, version := p.backend, p.version
 	if version == 0 {
 		return
@@ -148,6 +152,10 @@ func (p *Pick) end(ctx context.Context, err error) {
 	if o == unknown {
 		return
 	}
+	unreachable := err != nil && callerror.Of(ctx, err) == callerror.NotSent
+	if o != canceled && be.unreachable.Load() != unreachable {
+		be.unreachable.Store(unreachable)
+	}
 	if b.measuresLatency {
 		end := b.now()
 		latency := end - p.start
@@ -159,9 +167,12 @@ func (p *Pick) end(ctx context.Context, err error) {
 	if o == throttled || be.throttling.active() {
 		be.throttling.record(b, o)
 	}
-	if o == failure {
-		be.recordFailure(version, callerror.Of(ctx, err) == callerror.NotSent)
-	} else if o == success && be.failures.Load() != 0 && be.countsForEjection(version) {
+	switch {
+	case o == failure && unreachable && heldBack != nil:
+		*heldBack = append(*heldBack, failedDial{be, version})
+	case o == failure:
+		be.recordFailure(version, unreachable)
+	case o == success && be.failures.Load() != 0 && be.countsForEjection(version):
 		be.failures.Store(0)
 	}
 }

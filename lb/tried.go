@@ -16,8 +16,9 @@ import (
 // Once every backend has been tried, all may be chosen again.
 type Tried struct {
 	mu         sync.Mutex
-	backends   *[]*backend // a pointer keeps Tried comparable
-	hasUntried atomic.Bool // as of the latest Pick
+	backends   *map[*backend]bool // a pointer keeps Tried comparable
+	hasUntried atomic.Bool        // as of the latest Pick
+	dialFailed atomic.Bool        // RoundTripper could not connect to one of the backends
 }
 
 // add adds a backend and reports whether it was new.
@@ -25,12 +26,12 @@ func (t *Tried) add(be *backend) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.backends == nil {
-		t.backends = new([]*backend)
+		t.backends = &map[*backend]bool{}
 	}
-	if slices.Contains(*t.backends, be) {
+	if (*t.backends)[be] {
 		return false
 	}
-	*t.backends = append(*t.backends, be)
+	(*t.backends)[be] = true
 	return true
 }
 
@@ -41,7 +42,7 @@ func (t *Tried) contains(be *backend) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.backends != nil && slices.Contains(*t.backends, be)
+	return t.backends != nil && (*t.backends)[be]
 }
 
 // containsAll reports whether all the given backends were added.
@@ -49,7 +50,13 @@ func (t *Tried) containsAll(backends []*backend) bool {
 	if t == nil {
 		return false
 	}
-	return !slices.ContainsFunc(backends, func(be *backend) bool { return !t.contains(be) })
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	var added map[*backend]bool
+	if t.backends != nil {
+		added = *t.backends
+	}
+	return len(added) >= len(backends) && !slices.ContainsFunc(backends, func(be *backend) bool { return !added[be] })
 }
 
 // A triedPool tells package retry whether another attempt would go to another backend.

@@ -4,18 +4,22 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/breaker"
 	"github.com/parley-go/parley/internal/callerror"
 	"github.com/parley-go/parley/lb"
+	"github.com/parley-go/parley/retry"
 )
 
 var errNoRoute = &net.OpError{Op: "dial", Err: errors.New("no route to host")}
@@ -66,7 +70,15 @@ func TestDoEjectsUnreachableBackendsButRunsItsFunctionOnce(t *testing.T) {
 }
 
 // The backend stops while it handles the second request. http.Transport then dials again by itself.
-func TestRequestWithAKeyStaysWithTheBackendThatHasReceivedIt(t *testing.T) {
+func TestRequestStaysWithTheBackendThatHasReceivedIt(t *testing.T) {
+	t.Run("key", func(t *testing.T) { testReceivedRequest(t, http.MethodPost, http.Header{"Idempotency-Key": {"1"}}) })
+	t.Run("key without a value", func(t *testing.T) { testReceivedRequest(t, http.MethodPost, http.Header{"X-Idempotency-Key": nil}) })
+	for _, method := range []string{http.MethodGet, http.MethodHead, http.MethodOptions, http.MethodPut, http.MethodPost} {
+		t.Run(method, func(t *testing.T) { testReceivedRequest(t, method, http.Header{}) })
+	}
+}
+
+func testReceivedRequest(t *testing.T, method string, header http.Header) {
 	var runs atomic.Int64
 	var stopping *httptest.Server
 	stopping = httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
@@ -81,20 +93,74 @@ func TestRequestWithAKeyStaysWithTheBackendThatHasReceivedIt(t *testing.T) {
 	b := newBalancer(t, lb.Config{},
 		lb.Backend{Name: stopping.Listener.Addr().String()}, lb.Backend{Name: backup.Listener.Addr().String(), Priority: 1})
 	client := &http.Client{Transport: lb.RoundTripper(b, backup.Client().Transport)}
-	pay := func(key string) error {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://service.test/", nil)
+	send := func() error {
+		req, err := http.NewRequestWithContext(t.Context(), method, "http://service.test/", nil)
 		require.NoError(t, err)
-		req.Header.Set("Idempotency-Key", key)
+		req.Header = header
 		resp, err := client.Do(req)
 		if err != nil {
 			return err
 		}
 		return resp.Body.Close()
 	}
-	require.NoError(t, pay("first"))
-	require.Error(t, pay("second"))
+	require.NoError(t, send())
+	require.Error(t, send())
 	require.EqualValues(t, 2, runs.Load())
-	require.NoError(t, pay("third"), "a request that was not sent goes to the backup")
+	require.NoError(t, send(), "a request that was not sent goes to the backup")
+}
+
+// A tokenTransport fetches a token with the context of each request.
+type tokenTransport struct {
+	tokens *httptest.Server
+	next   http.RoundTripper
+}
+
+func (t tokenTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+	forToken, err := http.NewRequestWithContext(req.Context(), http.MethodGet, t.tokens.URL, nil)
+	if err != nil {
+		return nil, err
+	}
+	resp, err := t.tokens.Client().Do(forToken)
+	if err != nil {
+		return nil, err
+	}
+	if err := resp.Body.Close(); err != nil {
+		return nil, err
+	}
+	return t.next.RoundTrip(req)
+}
+
+func TestRequestForATokenDoesNotCountAsSent(t *testing.T) {
+	tokens := httptest.NewServer(http.NotFoundHandler())
+	defer tokens.Close()
+	b := newBalancer(t, lb.Config{}, lb.Backend{Name: "b0"}, lb.Backend{Name: "backup", Priority: 1})
+	client := &http.Client{Transport: lb.RoundTripper(b, tokenTransport{tokens, &failingTransport{errs: unreachable(1)}})}
+	resp, err := client.Get("http://service.test/")
+	require.NoError(t, err)
+	require.NoError(t, resp.Body.Close())
+}
+
+// The first backend refuses the connection, and the deadline ends the dial of the second one.
+func TestBreakerIgnoresALaterDialThatTimesOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		network := &http.Transport{DialContext: func(_ context.Context, _, address string) (net.Conn, error) {
+			if address == "backup:80" {
+				time.Sleep(time.Minute)
+			}
+			return nil, errNoRoute
+		}}
+		guard, err := breaker.New(breaker.Config{})
+		require.NoError(t, err)
+		b := newBalancer(t, lb.Config{}, lb.Backend{Name: "b0"}, lb.Backend{Name: "backup", Priority: 1})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://service.test/", nil)
+		require.NoError(t, err)
+		_, err = lb.RoundTripper(b, breaker.RoundTripper(guard, network)).RoundTrip(req)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.EqualValues(t, 1, guard.Stats().Failures)
+		time.Sleep(time.Minute) // lets the dial end
+	})
 }
 
 func TestUnreachableBackendsAreEjectedBeyondMaxShare(t *testing.T) {
@@ -134,6 +200,185 @@ func TestEachBackendIsTriedOnceIfNoneIsReachable(t *testing.T) {
 			require.ErrorIs(t, err, errNoRoute)
 			require.Equal(t, []string{"b0", "b1", "b2"}, slices.Sorted(slices.Values(tried)), "%v", policy)
 		}
+	}
+}
+
+// unreachable returns an error for each of the first n backends.
+func unreachable(n int) map[string]error {
+	errs := map[string]error{}
+	for _, be := range backends(n) {
+		errs[be.Name] = errNoRoute
+	}
+	return errs
+}
+
+func TestRequestDialsAtMostSixBackends(t *testing.T) {
+	down := unreachable(200)
+	for _, policy := range policies() {
+		b := newBalancer(t, lb.Config{Policy: policy, Now: newClock().now}, backends(200)...)
+		for range 20 {
+			tried, err := callWithErrors(t, b, down)
+			require.ErrorIs(t, err, errNoRoute)
+			require.Len(t, tried, 6, "%v", policy)
+			require.Len(t, slices.Compact(slices.Sorted(slices.Values(tried))), 6, "%v", policy)
+		}
+	}
+}
+
+// The set of backends that are down changes all the time, so what the balancer knows is out of date.
+func TestNoRequestFailsWhileUpToFiveBackendsAreDown(t *testing.T) {
+	for _, policy := range policies() {
+		if _, isMaglev := policy.(lb.Maglev); isMaglev {
+			continue // each ejection would build a table
+		}
+		for _, size := range []int{2, 6, 7, 20} {
+			random := rand.New(rand.NewPCG(1, uint64(size)))
+			c := newClock()
+			b := newBalancer(t, lb.Config{Policy: policy, Now: c.now, Seed: 1, DisableSlowStart: true}, backends(size)...)
+			for range 12 {
+				count := []int{size, min(5, size-1), min(5, size-1)}[random.IntN(3)]
+				down := map[string]error{}
+				for _, i := range random.Perm(size)[:count] {
+					down[backends(size)[i].Name] = errNoRoute
+				}
+				for range 15 {
+					c.advance(200 * time.Millisecond)
+					_, err := callWithErrors(t, b, down)
+					require.Equal(t, count == size, err != nil, "%v, %d of %d down: %v", policy, count, size, err)
+				}
+			}
+		}
+	}
+}
+
+// With -v, this test prints the figures of docs/resilience.md.
+func TestFewRequestsFailWhileMoreThanFiveBackendsAreDown(t *testing.T) {
+	for _, tt := range []struct{ down, size int }{{6, 7}, {9, 10}, {10, 20}, {50, 100}, {90, 100}, {99, 100}} {
+		down := unreachable(tt.down)
+		for _, policy := range []lb.Policy{lb.LatencyAware{}, lb.RoundRobin{}} {
+			c := newClock()
+			b := newBalancer(t, lb.Config{Policy: policy, Now: c.now, Seed: 1}, backends(tt.size)...)
+			failed := 0
+			for range 1000 {
+				c.advance(10 * time.Millisecond)
+				if _, err := callWithErrors(t, b, down); err != nil {
+					failed++
+				}
+			}
+			t.Logf("%v, %d of %d down: %d of 1000 requests failed", policy, tt.down, tt.size, failed)
+			require.LessOrEqual(t, failed, tt.down/2)
+		}
+	}
+}
+
+func TestLastDialGoesToABackupOnceAllOthersAreUnreachable(t *testing.T) {
+	b := newBalancer(t, lb.Config{DisableEjection: true, Seed: 1}, backends(12)...)
+	require.NoError(t, b.Add(lb.Backend{Name: "second", Priority: 2}, lb.Backend{Name: "first", Priority: 1}))
+	for range 12 {
+		_, _ = callWithErrors(t, b, unreachable(12))
+	}
+	tried, err := callWithErrors(t, b, unreachable(12))
+	require.NoError(t, err)
+	require.Equal(t, []string{"first"}, tried[5:])
+}
+
+func TestShortOutageOpensNoBreakerAndEjectsNoBackend(t *testing.T) {
+	for _, size := range []int{3, 6, 30} {
+		b := newBalancer(t, lb.Config{Policy: lb.RoundRobin{}}, backends(size)...)
+		breakers, err := breaker.NewKeyed[string](breaker.KeyedConfig{})
+		require.NoError(t, err)
+		network := &failingTransport{errs: unreachable(size)}
+		next := breaker.RoundTripperFunc(func(r *http.Request) breaker.Guard { return breakers.Get(r.URL.Host) }, network)
+		policy := retry.Policy{Backoff: retry.Constant(0), Attempts: 2}
+		client := &http.Client{Transport: lb.AvoidTried(retry.RoundTripper(policy, lb.RoundTripper(b, next)))}
+		for range 2 * size {
+			_, err := client.Get("http://service.test/")
+			require.ErrorIs(t, err, errNoRoute)
+		}
+		require.Zero(t, b.Stats().Ejections)
+		for _, be := range backends(size) {
+			require.Equal(t, breaker.Closed, breakers.Get(be.Name).State())
+		}
+		for range 10 * size {
+			_, err = client.Get("http://service.test/")
+		}
+		require.ErrorIs(t, err, breaker.ErrOpen, "a long outage opens all breakers")
+	}
+}
+
+// To eject each backend every ten seconds would make 100 ejections.
+func TestServiceThatIsDownIsRarelyEjectedBeyondMaxShare(t *testing.T) {
+	c := newClock()
+	b := newBalancer(t, lb.Config{Policy: lb.RoundRobin{}, Now: c.now}, backends(10)...)
+	for range 1000 {
+		c.advance(100 * time.Millisecond)
+		p := pick(t, b, lb.Request{})
+		p.Done(errNoRoute)
+	}
+	require.Less(t, b.Stats().Ejections, uint64(30))
+}
+
+// The policy sends all calls to one backend, so no call shows that the last one has recovered.
+func TestEjectionReachesABackendThatWasUnreachableLongAgo(t *testing.T) {
+	target := "b2"
+	policy := lb.PolicyFunc(func(_ lb.Request, candidates []lb.Candidate) int {
+		return max(0, slices.IndexFunc(candidates, func(c lb.Candidate) bool { return c.Backend().Name == target }))
+	})
+	b := newBalancer(t, lb.Config{Policy: policy, Now: newClock().now}, backends(3)...)
+	p := pick(t, b, lb.Request{})
+	p.Done(errNoRoute)
+	target = ""
+	for range 50 {
+		p = pick(t, b, lb.Request{})
+		p.Done(unreachable(2)[p.Backend().Name])
+	}
+	require.Equal(t, map[string]int{"b2": 10}, countCalls(t, b, 10))
+}
+
+func TestDoLeavesTheLastBackendOfARollingRestart(t *testing.T) {
+	b := newBalancer(t, lb.Config{Policy: lb.RoundRobin{}, Now: newClock().now}, backends(3)...)
+	for _, restarting := range backends(3) {
+		for range 20 {
+			p := pick(t, b, lb.Request{})
+			p.Done(map[string]error{restarting.Name: errNoRoute}[p.Backend().Name])
+		}
+	}
+	require.Len(t, countCalls(t, b, 30), 3)
+}
+
+// withEjected returns a balancer of two backends, of which b0 was ejected because of err.
+func withEjected(t *testing.T, err error) *lb.Balancer {
+	b := newBalancer(t, lb.Config{Policy: lb.RoundRobin{}, Now: newClock().now}, backends(2)...)
+	for b.Stats().Ejections == 0 {
+		p := pick(t, b, lb.Request{})
+		p.Done(map[string]error{"b0": err}[p.Backend().Name])
+	}
+	return b
+}
+
+// errLimited is the refusal of a rate limit.
+type errLimited struct{}
+
+func (errLimited) Error() string             { return "limited" }
+func (errLimited) Rejected() bool            { return true }
+func (errLimited) RetryAfter() time.Duration { return time.Second }
+
+func TestRefusedCallDoesNotFailOnAnEjectedBackend(t *testing.T) {
+	for _, failure := range []error{io.EOF, errNoRoute} {
+		errs := map[string]error{"b0": failure, "b1": errLimited{}}
+		err := lb.Run(t.Context(), withEjected(t, failure), lb.Request{}, func(_ context.Context, be lb.Backend) error { return errs[be.Name] })
+		require.Equal(t, errLimited{}, err, "Run after %v", failure)
+		_, err = callWithErrors(t, withEjected(t, failure), errs)
+		require.Equal(t, errLimited{}, err, "RoundTripper after %v", failure)
+	}
+}
+
+func TestEjectedBackendGetsACallThatFindsTheOthersUnreachable(t *testing.T) {
+	b := withEjected(t, io.EOF)
+	for _, refusal := range []error{errNoRoute, breaker.ErrOpen} {
+		tried, err := callWithErrors(t, b, map[string]error{"b1": refusal})
+		require.NoError(t, err)
+		require.Equal(t, []string{"b1", "b0"}, tried)
 	}
 }
 

@@ -15,10 +15,6 @@ import (
 
 var allCells = flag.Bool("all", false, "run all cells of the tables with several faulty backends and with DNS, not only a sample")
 
-// sampleStep is the distance between the cells of the sample. It is a prime, so that it is no
-// multiple of the size of a dimension.
-const sampleStep = 61
-
 // A cell is one run of a client against a service of which some backends have the same fault.
 type cell struct {
 	protocol     string
@@ -37,10 +33,10 @@ func (c cell) String() string {
 	return fmt.Sprintf("%s/%v/%dof%d/%s/%dps/%s", c.protocol, c.policy, c.faulty, c.size, c.fault, c.rate, age)
 }
 
-// cellsOf returns the cells for all numbers of faulty backends, all rates and both ages of the client.
-func cellsOf(protocol string, policy lb.Policy, faults ...fault) (cells []cell) {
-	for _, size := range []int{3, 5} {
-		for faulty := 1; faulty < size; faulty++ {
+// cellsOf returns the cells for up to five faulty backends, all rates and both ages of the client.
+func cellsOf(protocol string, policy lb.Policy, sizes []int, faults ...fault) (cells []cell) {
+	for _, size := range sizes {
+		for faulty := 1; faulty < min(size, 6); faulty++ {
 			for _, f := range faults {
 				for _, rate := range []int{1, 10, 1000} {
 					cells = append(cells,
@@ -53,7 +49,9 @@ func cellsOf(protocol string, policy lb.Policy, faults ...fault) (cells []cell) 
 	return cells
 }
 
-func runCells(t *testing.T, cells []cell, test func(*testing.T, cell)) {
+// runCells runs all cells, or a sample. sampleStep is the distance between the cells of the sample. It
+// should be a prime, so that it is no multiple of the size of a dimension.
+func runCells(t *testing.T, cells []cell, sampleStep int, test func(*testing.T, cell)) {
 	for i, c := range cells {
 		if *allCells || i%sampleStep == 0 {
 			t.Run(c.String(), func(t *testing.T) {
@@ -90,14 +88,14 @@ func (c cell) run(t *testing.T, k kind, warmUp, calls int) map[call]error {
 }
 
 // The calls are uploads, because their bodies have to arrive whole at the backend that works.
-func TestNoCallFailsWhileOneBackendAcceptsConnections(t *testing.T) {
+func TestNoCallFailsWhileUpToFiveBackendsAcceptNoConnections(t *testing.T) {
 	var cells []cell
 	for _, protocol := range []string{"bare", "http1", "http2", "proxy", "grpc"} {
 		for _, policy := range policies {
-			cells = append(cells, cellsOf(protocol, policy, refusing, unroutable)...)
+			cells = append(cells, cellsOf(protocol, policy, []int{3, 6, 20}, refusing, unroutable)...)
 		}
 	}
-	runCells(t, cells, func(t *testing.T, c cell) {
+	runCells(t, cells, 149, func(t *testing.T, c cell) {
 		for call, err := range c.run(t, upload, 5, 24) {
 			require.NoError(t, err, "call %s", call.id)
 		}
@@ -108,9 +106,9 @@ func TestNoCallFailsWhileOneBackendAcceptsConnections(t *testing.T) {
 func TestDefaultPolicySurvivesAFaultyMinority(t *testing.T) {
 	var cells []cell
 	for _, protocol := range []string{"http1", "grpc"} {
-		cells = append(cells, cellsOf(protocol, lb.LatencyAware{}, silent, rejecting, failing, slow, hanging, draining)...)
+		cells = append(cells, cellsOf(protocol, lb.LatencyAware{}, []int{3, 5}, silent, rejecting, failing, slow, hanging, draining)...)
 	}
-	runCells(t, cells, func(t *testing.T, c cell) {
+	runCells(t, cells, 61, func(t *testing.T, c cell) {
 		var repeatable, failed int
 		var example error
 		calls := max(400, 2*c.rate) // the calls go on after the first attempts have timed out
