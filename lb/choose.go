@@ -7,7 +7,7 @@ import "math"
 func (s *snapshot) choose(b *Balancer, r *Request, now int64) *backend {
 	switch b.policy {
 	case roundRobin, weighted:
-		if r.failedDials() > 0 {
+		if r.followsFailedDial() {
 			// If the further dials took turns, all requests could begin with the same backend.
 			return s.turns[b.random()%uint64(len(s.turns))]
 		}
