@@ -2,6 +2,7 @@
 package mutant
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -16,16 +17,18 @@ import (
 type Bug struct {
 	Test, Name, File, Old, New string
 
-	Also []Edit // for a fault that the code prevents in several places
-	Seed int    // the first seed, if earlier ones would only take time
-	Want string // the output of the test must contain this text
+	Also  []Edit   // for a fault that the code prevents in several places
+	Seed  int      // the first seed, if earlier ones would only take time
+	Seeds int      // the number of seeds in which Test has to find the bug; the default is 500
+	Flags []string // further flags of go test
+	Want  string   // the output of the test must contain this text
 }
 
 // An Edit replaces the text Old, which occurs once in File, by New.
 type Edit struct{ File, Old, New string }
 
 // Check checks that the source lines of the bugs exist. If plant is true, it also runs the test of
-// each bug with up to 500 seeds, and fails unless that test fails.
+// each bug, and fails unless that test fails.
 func Check(t *testing.T, plant bool, bugs []Bug) {
 	for _, bug := range bugs {
 		t.Run(bug.Name, func(t *testing.T) {
@@ -40,13 +43,14 @@ func Check(t *testing.T, plant bool, bugs []Bug) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			search := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-timeout=1h", "-overlay", overlay, "-run", "^"+bug.Test+"$", ".")
-			search.Env = append(os.Environ(), fmt.Sprint("SIM_SEED=", max(bug.Seed, 1)), "SIM_SEEDS=500")
+			args := []string{"test", "-vet=off", "-timeout=1h", "-overlay", overlay, "-run", "^" + bug.Test + "$", "."}
+			search := exec.CommandContext(t.Context(), "go", append(args, bug.Flags...)...)
+			search.Env = append(os.Environ(), fmt.Sprint("SIM_SEED=", max(bug.Seed, 1)), fmt.Sprint("SIM_SEEDS=", cmp.Or(bug.Seeds, 500)))
 			output, _ := search.CombinedOutput() // the status is the same if the copy does not compile
 			if !strings.Contains(string(output), "--- FAIL: "+bug.Test) || !strings.Contains(string(output), bug.Want) {
 				t.Fatalf("the bug was not found:\n%s", output)
 			}
-			t.Logf("%s %s", regexp.MustCompile(`seed \d+ failed`).Find(output), regexp.MustCompile(`(invariant|Error:|panic: ).*`).Find(output))
+			t.Logf("%s %s", regexp.MustCompile(`seed \d+( failed|:)`).Find(output), regexp.MustCompile(`(invariant|Error:|panic: ).*`).Find(output))
 		})
 	}
 }
