@@ -87,16 +87,16 @@ func (n *Node) checkLinks(ctx context.Context, timeout time.Duration) peer.Repor
 }
 
 // unreachableVoters returns the other voters that do not answer within a timeout.
-func unreachableVoters(ctx context.Context, n *replica, timeout time.Duration) []string {
-	m := n.view().membership
+func unreachableVoters(ctx context.Context, r *replica, timeout time.Duration) []string {
+	m := r.view().membership
 	voters := slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.Voters, m.Outgoing))))
-	voters = without(voters, n.name)
+	voters = without(voters, r.name)
 	var requests sync.WaitGroup
 	for i, name := range voters {
 		requests.Go(func() {
-			target := n.target(name)
+			target := r.target(name)
 			target.Timeout = timeout
-			_, err := n.requests.Report(ctx, target)
+			_, err := r.requests.Report(ctx, target)
 			if err == nil {
 				voters[i] = ""
 			}

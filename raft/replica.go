@@ -93,145 +93,145 @@ type publishedState struct {
 }
 
 // lock locks the replica and returns the time. Call flushAndUnlock afterwards.
-func (n *replica) lock() time.Duration {
-	n.mu.Lock()
-	return n.host.now()
+func (r *replica) lock() time.Duration {
+	r.mu.Lock()
+	return r.host.now()
 }
 
 // flushAndUnlock does what the core asks for, and unlocks the replica. If out is not nil,
 // messages that may wait go there.
-func (n *replica) flushAndUnlock(now time.Duration, out *outbox) {
-	if !n.closed {
-		n.flush(now, out)
+func (r *replica) flushAndUnlock(now time.Duration, out *outbox) {
+	if !r.closed {
+		r.flush(now, out)
 	}
-	n.mu.Unlock()
+	r.mu.Unlock()
 }
 
 // flush does what the core asks for: it saves, sends, applies, answers reads, fetches
 // snapshots and sets the timer. The caller holds mu.
-func (n *replica) flush(now time.Duration, out *outbox) {
-	c := n.core
+func (r *replica) flush(now time.Duration, out *outbox) {
+	c := r.core
 	if len(c.Messages) > 0 {
-		n.send(out)
+		r.send(out)
 	}
-	n.startSaver()
-	n.updateBacklogSizes()
+	r.startSaver()
+	r.updateBacklogSizes()
 	if len(c.Reads) > 0 || len(c.LostReads) > 0 {
-		n.finishReads()
+		r.finishReads()
 	}
-	if c.Failure != nil && n.failure == nil {
-		n.fail(c.Failure)
+	if c.Failure != nil && r.failure == nil {
+		r.fail(c.Failure)
 	}
-	if c.OfferedSnapshot.Index > 0 && c.Leader() != "" && !n.snapshots.fetching && n.failure == nil {
-		n.startFetch()
+	if c.OfferedSnapshot.Index > 0 && c.Leader() != "" && !r.snapshots.fetching && r.failure == nil {
+		r.startFetch()
 	}
-	n.startApplier()
-	n.publish()
-	if at := c.NextTick(); at < n.nextTick && !n.tickDelayed {
-		n.nextTick = at
-		n.host.timers.schedule(n, at)
+	r.startApplier()
+	r.publish()
+	if at := c.NextTick(); at < r.nextTick && !r.tickDelayed {
+		r.nextTick = at
+		r.host.timers.schedule(r, at)
 	}
 }
 
 // updateBacklogSizes updates the sizes of the entries that wait to be committed, saved and
 // applied.
-func (n *replica) updateBacklogSizes() {
-	commit := n.core.CommitIndex()
-	if commit > n.unappliedIndex {
-		n.unapplied += sizeOfEntries(n.core, n.unappliedIndex, commit)
-		n.unappliedIndex = commit
+func (r *replica) updateBacklogSizes() {
+	commit := r.core.CommitIndex()
+	if commit > r.unappliedIndex {
+		r.unapplied += sizeOfEntries(r.core, r.unappliedIndex, commit)
+		r.unappliedIndex = commit
 	}
-	if finished := min(commit, n.core.SavedIndex()); finished > n.savedCommitIndex {
-		n.uncommitted = max(0, n.uncommitted-sizeOfEntries(n.core, n.savedCommitIndex, finished))
-		n.savedCommitIndex = finished
+	if finished := min(commit, r.core.SavedIndex()); finished > r.savedCommitIndex {
+		r.uncommitted = max(0, r.uncommitted-sizeOfEntries(r.core, r.savedCommitIndex, finished))
+		r.savedCommitIndex = finished
 	}
 }
 
 // publish updates the published state and wakes up the goroutines that wait for a change.
-func (n *replica) publish() {
-	c, old := n.core, n.published
+func (r *replica) publish() {
+	c, old := r.core, r.published
 	now := publishedState{
 		role: c.Role(), term: c.Term(), leader: c.Leader(), transferee: c.Transferee(),
 		changing: c.MembershipChanging(), removed: c.Removed(), noLeader: c.NoLeaderReason(),
 	}
-	now.founded = old.founded || n.groupID() != 0
+	now.founded = old.founded || r.groupID() != 0
 	if now == old {
 		return
 	}
-	n.published = now
+	r.published = now
 	if now.role == core.Leader && old.role != core.Leader {
-		n.savedCommitIndex = min(c.CommitIndex(), c.SavedIndex())
-		n.uncommitted = sizeOfEntries(n.core, n.savedCommitIndex, c.LastIndex())
-		n.stats.Elected++
+		r.savedCommitIndex = min(c.CommitIndex(), c.SavedIndex())
+		r.uncommitted = sizeOfEntries(r.core, r.savedCommitIndex, c.LastIndex())
+		r.stats.Elected++
 	}
 	if now.role != core.Leader && old.role == core.Leader {
-		n.ledUntil = n.host.now()
+		r.ledUntil = r.host.now()
 	}
-	if now.role != core.Leader && !now.changing && !c.Membership().Contains(n.name) {
-		n.waiters.FailUncommitted(c.CommitIndex(), peer.Uncertain(ErrRemoved))
+	if now.role != core.Leader && !now.changing && !c.Membership().Contains(r.name) {
+		r.waiters.FailUncommitted(c.CommitIndex(), peer.Uncertain(ErrRemoved))
 	}
 	if now.leader != old.leader && now.leader != "" {
-		n.log.add(slog.LevelInfo, "new leader", slog.String("leader", now.leader), slog.Uint64("term", now.term))
+		r.log.add(slog.LevelInfo, "new leader", slog.String("leader", now.leader), slog.Uint64("term", now.term))
 	}
 	if now.noLeader != old.noLeader && now.noLeader != "" {
-		n.log.add(slog.LevelWarn, "no leader", slog.String("missing", strings.Join(c.MissingVoters(), ",")), slog.String("reason", now.noLeader))
+		r.log.add(slog.LevelWarn, "no leader", slog.String("missing", strings.Join(c.MissingVoters(), ",")), slog.String("reason", now.noLeader))
 	}
 	if now.term != old.term || now.removed {
-		n.failStaleWaiters()
+		r.failStaleWaiters()
 	}
-	n.isLeader.Store(now.role == core.Leader)
-	n.changed.Announce()
+	r.isLeader.Store(now.role == core.Leader)
+	r.changed.Announce()
 }
 
 // groupID returns the random id of the group once it is committed, and 0 before. The caller
 // holds mu.
-func (n *replica) groupID() uint64 {
-	if n.core.CommitIndex() == 0 {
+func (r *replica) groupID() uint64 {
+	if r.core.CommitIndex() == 0 {
 		return 0
 	}
-	return n.core.SnapshotInfo(n.core.CommitIndex()).Registry.Group
+	return r.core.SnapshotInfo(r.core.CommitIndex()).Registry.Group
 }
 
 // unavailable returns the reason why the node cannot do anything for a caller, or nil.
 // The caller holds mu.
-func (n *replica) unavailable() error {
+func (r *replica) unavailable() error {
 	switch {
-	case n.closed:
+	case r.closed:
 		return ErrClosed
-	case n.failure != nil:
+	case r.failure != nil:
 		return ErrFailed
-	case n.published.removed:
+	case r.published.removed:
 		return ErrRemoved
 	}
 	return nil
 }
 
 // checkRunning returns ErrClosed or ErrFailed if the node has ended. The caller holds mu.
-func (n *replica) checkRunning() error {
+func (r *replica) checkRunning() error {
 	switch {
-	case n.closed:
+	case r.closed:
 		return ErrClosed
-	case n.failure != nil:
+	case r.failure != nil:
 		return ErrFailed
 	}
 	return nil
 }
 
 // fail stops the node for good. The caller holds mu, and calls flushAndUnlock afterwards.
-func (n *replica) fail(cause error) {
-	if n.failure != nil {
+func (r *replica) fail(cause error) {
+	if r.failure != nil {
 		return
 	}
-	n.failure = jsonerror.Wrap(cause)
-	n.log.add(slog.LevelError, "node failed", slog.Any("error", cause))
-	n.core.Fail(n.host.now())
-	if len(n.core.Messages) > 0 {
-		n.send(nil) // to the next leader
+	r.failure = jsonerror.Wrap(cause)
+	r.log.add(slog.LevelError, "node failed", slog.Any("error", cause))
+	r.core.Fail(r.host.now())
+	if len(r.core.Messages) > 0 {
+		r.send(nil) // to the next leader
 	}
-	n.waiters.FailAll(ErrFailed)
-	n.applier.failSnapshotCallers(ErrFailed)
-	n.publish()
-	n.changed.Announce()
+	r.waiters.FailAll(ErrFailed)
+	r.applier.failSnapshotCallers(ErrFailed)
+	r.publish()
+	r.changed.Announce()
 }
 
 // tick is called by timers at nextTick or later.
@@ -240,81 +240,81 @@ func (n *replica) fail(cause error) {
 // waiting. So the node handles them first, and ticks half a heartbeat later. Otherwise a
 // follower would start an election against a leader that works, or a leader would step
 // down.
-func (n *replica) tick(out *outbox) {
-	now := n.lock()
-	n.tickDelayed = !n.tickDelayed && now-n.nextTick > n.config.Heartbeat
+func (r *replica) tick(out *outbox) {
+	now := r.lock()
+	r.tickDelayed = !r.tickDelayed && now-r.nextTick > r.config.Heartbeat
 	switch {
-	case n.closed:
-	case n.tickDelayed:
-		n.nextTick = now + n.config.Heartbeat/2
-		n.host.timers.schedule(n, n.nextTick)
+	case r.closed:
+	case r.tickDelayed:
+		r.nextTick = now + r.config.Heartbeat/2
+		r.host.timers.schedule(r, r.nextTick)
 	default:
-		n.nextTick = math.MaxInt64
-		if now >= n.core.NextTick() {
-			n.core.Tick(now)
+		r.nextTick = math.MaxInt64
+		if now >= r.core.NextTick() {
+			r.core.Tick(now)
 		}
-		n.retention.tick(now)
-		n.server.CloseIdle(now, openSnapshotTimeout*n.config.Election, n.retention.isHeld)
-		n.checkProgress(now)
-		n.repeatFailedWork(now)
-		n.saver.unpark(false)
+		r.retention.tick(now)
+		r.server.CloseIdle(now, openSnapshotTimeout*r.config.Election, r.retention.isHeld)
+		r.checkProgress(now)
+		r.repeatFailedWork(now)
+		r.saver.unpark(false)
 	}
-	n.flushAndUnlock(now, out)
+	r.flushAndUnlock(now, out)
 }
 
 // receive handles the present message of in, and the messages to the same group that follow it.
 // The replica saves and sends only after the last one. receive reports whether in has a message
 // to another group.
-func (n *replica) receive(in *peer.Inbox, out *outbox) (more bool) {
-	now := n.lock()
+func (r *replica) receive(in *peer.Inbox, out *outbox) (more bool) {
+	now := r.lock()
 	changed := false
-	for more = true; more && string(in.Group) == n.config.Group; more = in.Next() {
-		if n.step(now, &in.Message) {
+	for more = true; more && string(in.Group) == r.config.Group; more = in.Next() {
+		if r.step(now, &in.Message) {
 			changed = true
 		}
 	}
 	if changed {
-		n.flushAndUnlock(now, out)
+		r.flushAndUnlock(now, out)
 	} else {
-		n.mu.Unlock()
+		r.mu.Unlock()
 	}
 	return more
 }
 
 // step handles a message from another node. The caller holds mu. If step returns false,
 // there is nothing to flush.
-func (n *replica) step(now time.Duration, m *core.Message) (changed bool) {
+func (r *replica) step(now time.Duration, m *core.Message) (changed bool) {
 	switch {
-	case n.closed || n.failure != nil:
-	case m.Kind == core.MsgAppend && n.unapplied > n.config.MaxUnapplied && n.core.Role() != core.Leader:
+	case r.closed || r.failure != nil:
+	case m.Kind == core.MsgAppend && r.unapplied > r.config.MaxUnapplied && r.core.Role() != core.Leader:
 		// The state machine is too slow. The leader sends the entries again after its
 		// next heartbeat, as if the message had been lost.
-		n.stats.IgnoredAppends++
+		r.stats.IgnoredAppends++
 	default:
-		return n.core.Step(now, m)
+		return r.core.Step(now, m)
 	}
 	return true
 }
 
 // close stops the replica and waits for its goroutines.
-func (n *replica) close() {
-	now := n.lock()
-	if !n.closed {
-		n.closed = true
-		n.isLeader.Store(false)
-		n.cancelRequests()
-		n.saver.unpark(false)
-		n.waiters.FailAll(ErrClosed)
-		n.applier.failSnapshotCallers(ErrClosed)
-		n.server.Close()
-		n.changed.Announce()
+func (r *replica) close() {
+	now := r.lock()
+	if !r.closed {
+		r.closed = true
+		r.isLeader.Store(false)
+		r.cancelRequests()
+		r.saver.unpark(false)
+		r.waiters.FailAll(ErrClosed)
+		r.applier.failSnapshotCallers(ErrClosed)
+		r.server.Close()
+		r.changed.Announce()
 	}
-	n.flushAndUnlock(now, nil)
-	n.host.unregister(n)
-	n.workers.Wait()
+	r.flushAndUnlock(now, nil)
+	r.host.unregister(r)
+	r.workers.Wait()
 }
 
 // target returns the address of another node of the group.
-func (n *replica) target(node string) peer.Target {
-	return peer.Target{Node: node, Service: n.host.config.Service, Timeout: peer.RequestTimeout * n.config.Election}
+func (r *replica) target(node string) peer.Target {
+	return peer.Target{Node: node, Service: r.host.config.Service, Timeout: peer.RequestTimeout * r.config.Election}
 }

@@ -47,57 +47,57 @@ func (a *applier) failSnapshotCallers(reason error) {
 
 // applyLimit returns the last entry that may be applied. A state on disk must not get ahead of the
 // saved log, because a restart rebuilds the sessions from the log. The caller holds mu.
-func (n *replica) applyLimit() uint64 {
-	if n.machine.durable.machine != nil {
-		return min(n.core.CommitIndex(), n.core.SavedIndex())
+func (r *replica) applyLimit() uint64 {
+	if r.machine.durable.machine != nil {
+		return min(r.core.CommitIndex(), r.core.SavedIndex())
 	}
-	return n.core.CommitIndex()
+	return r.core.CommitIndex()
 }
 
 // startApplier starts the goroutine if there is something to apply. The caller holds mu.
-func (n *replica) startApplier() {
-	a := &n.applier
-	if !a.running && n.failure == nil && (n.applyLimit() > a.index || a.toRestore != nil || a.checkpointDue > 0 || a.mustTakeSnapshot()) {
+func (r *replica) startApplier() {
+	a := &r.applier
+	if !a.running && r.failure == nil && (r.applyLimit() > a.index || a.toRestore != nil || a.checkpointDue > 0 || a.mustTakeSnapshot()) {
 		a.running = true
-		n.workers.Add(1)
+		r.workers.Add(1)
 		go a.run()
 	}
 }
 
 // runApplier applies entries until there are none.
-func (n *replica) runApplier() {
-	defer n.workers.Done()
+func (r *replica) runApplier() {
+	defer r.workers.Done()
 	returned := false
 	defer func() {
 		if !returned {
-			n.failAfterGoexit("the state machine")
-			n.notifyWaiters(nil, ErrFailed)
+			r.failAfterGoexit("the state machine")
+			r.notifyWaiters(nil, ErrFailed)
 		}
 	}()
 	for {
-		work := n.nextToApply()
+		work := r.nextToApply()
 		entries := work.entries
 		switch {
 		case work.checkpoint > 0:
-			if err := n.machine.durable.checkpoint(work.checkpoint); err != nil {
-				n.recordApplied(nil, err)
+			if err := r.machine.durable.checkpoint(work.checkpoint); err != nil {
+				r.recordApplied(nil, err)
 			}
 			continue
 		case work.restore != nil:
-			n.installSnapshot(*work.restore)
+			r.installSnapshot(*work.restore)
 			continue
 		case work.snapshot:
-			n.takeSnapshot()
+			r.takeSnapshot()
 			continue
 		case len(entries) == 0:
 			returned = true
 			return
 		}
-		err := n.machine.applyBatch(entries)
-		n.recordApplied(entries, err)
-		n.notifyWaiters(entries, err)
-		if err == nil && n.machine.countTowardSnapshot(entries) {
-			n.takeSnapshot()
+		err := r.machine.applyBatch(entries)
+		r.recordApplied(entries, err)
+		r.notifyWaiters(entries, err)
+		if err == nil && r.machine.countTowardSnapshot(entries) {
+			r.takeSnapshot()
 		}
 	}
 }
@@ -111,59 +111,59 @@ type applyWork struct {
 }
 
 // nextToApply returns the next work. If it is empty, the goroutine has to end.
-func (n *replica) nextToApply() applyWork {
-	a := &n.applier
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if index := a.checkpointDue; index > 0 && n.failure == nil { // also during Close, to spare the next start a Restore
+func (r *replica) nextToApply() applyWork {
+	a := &r.applier
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if index := a.checkpointDue; index > 0 && r.failure == nil { // also during Close, to spare the next start a Restore
 		a.checkpointDue = 0
 		return applyWork{checkpoint: index}
 	}
-	if n.closed || n.failure != nil {
+	if r.closed || r.failure != nil {
 		a.running = false
 		return applyWork{}
 	}
 	if a.toRestore != nil || a.mustTakeSnapshot() {
 		return applyWork{restore: a.toRestore, snapshot: true}
 	}
-	entries := n.core.Entries(a.index+1, n.applyLimit(), maxApplyBytes)
+	entries := r.core.Entries(a.index+1, r.applyLimit(), maxApplyBytes)
 	if len(entries) == 0 {
 		a.running = false
 		return applyWork{}
 	}
 	last := &entries[len(entries)-1]
-	a.waiters, a.notified = n.waiters.TakeProposed(last.Index, last.Term, a.waiters[:0]), 0
+	a.waiters, a.notified = r.waiters.TakeProposed(last.Index, last.Term, a.waiters[:0]), 0
 	return applyWork{entries: entries}
 }
 
 // recordApplied updates the state of the node after a batch.
-func (n *replica) recordApplied(entries []Entry, err error) {
-	now := n.lock()
+func (r *replica) recordApplied(entries []Entry, err error) {
+	now := r.lock()
 	if err != nil {
-		n.fail(err)
-		n.flushAndUnlock(now, nil)
+		r.fail(err)
+		r.flushAndUnlock(now, nil)
 		return
 	}
 	last := &entries[len(entries)-1]
-	n.setApplied(last.Index)
-	n.unapplied -= core.SizeOf(entries)
-	n.stats.Applied += uint64(len(entries))
-	n.mu.Unlock()
+	r.setApplied(last.Index)
+	r.unapplied -= core.SizeOf(entries)
+	r.stats.Applied += uint64(len(entries))
+	r.mu.Unlock()
 }
 
 // failAfterGoexit stops the node because the code of the user has called runtime.Goexit or
 // has panicked.
-func (n *replica) failAfterGoexit(what string) {
-	now := n.lock()
-	n.fail(fmt.Errorf("raft: %s ended the goroutine that called it", what))
-	n.flushAndUnlock(now, nil)
+func (r *replica) failAfterGoexit(what string) {
+	now := r.lock()
+	r.fail(fmt.Errorf("raft: %s ended the goroutine that called it", what))
+	r.flushAndUnlock(now, nil)
 }
 
 var errReplaced = fmt.Errorf("%w: a new leader did not have it", ErrDropped)
 
 // notifyWaiters returns the results of a batch to the callers.
-func (n *replica) notifyWaiters(entries []Entry, err error) {
-	a := &n.applier
+func (r *replica) notifyWaiters(entries []Entry, err error) {
+	a := &r.applier
 	for a.notified < len(a.waiters) {
 		w := a.waiters[a.notified]
 		a.notified++
@@ -176,6 +176,6 @@ func (n *replica) notifyWaiters(entries []Entry, err error) {
 			w.Finish(nil, errReplaced)
 			continue
 		}
-		w.Finish(n.machine.result(at))
+		w.Finish(r.machine.result(at))
 	}
 }

@@ -19,54 +19,54 @@ type fetchState struct {
 }
 
 // startFetch starts to copy the snapshot that the leader offers. The caller holds mu.
-func (n *replica) startFetch() {
-	if n.core.Role() == core.Leader {
-		n.core.OfferedSnapshot = SnapshotInfo{}
+func (r *replica) startFetch() {
+	if r.core.Role() == core.Leader {
+		r.core.OfferedSnapshot = SnapshotInfo{}
 		return
 	}
-	n.snapshots.fetching = true
+	r.snapshots.fetching = true
 	f := &snapshot.Fetch{
-		Info: n.core.OfferedSnapshot, Source: n.target(n.core.Leader()), Requests: &n.requests,
-		Heartbeat: n.config.Heartbeat, Election: n.config.Election, Now: n.host.now,
-		Local: n.stateForFetch,
+		Info: r.core.OfferedSnapshot, Source: r.target(r.core.Leader()), Requests: &r.requests,
+		Heartbeat: r.config.Heartbeat, Election: r.config.Election, Now: r.host.now,
+		Local: r.stateForFetch,
 	}
-	n.workers.Go(func() {
+	r.workers.Go(func() {
 		err := fmt.Errorf("%w: the storage ended the goroutine that called it", snapshot.ErrSave) // if fetch never returns
-		defer func() { n.finishFetch(f, err) }()
-		err = n.fetch(f)
+		defer func() { r.finishFetch(f, err) }()
+		err = r.fetch(f)
 	})
 }
 
 // stateForFetch returns what a running snapshot.Fetch needs to know.
-func (n *replica) stateForFetch() snapshot.LocalState {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	c := n.core
-	return snapshot.LocalState{Leader: c.Leader(), Commit: c.CommitIndex(), Offered: c.OfferedSnapshot.Index, Err: n.unavailable()}
+func (r *replica) stateForFetch() snapshot.LocalState {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := r.core
+	return snapshot.LocalState{Leader: c.Leader(), Commit: c.CommitIndex(), Offered: c.OfferedSnapshot.Index, Err: r.unavailable()}
 }
 
 // finishFetch passes the snapshot to the applier, or logs the error. If the storage could
 // not save the snapshot, the node stops, because it cannot continue without it.
-func (n *replica) finishFetch(f *snapshot.Fetch, err error) {
-	now := n.lock()
-	defer n.flushAndUnlock(now, nil)
-	n.snapshots.fetching, n.snapshots.lastError = false, nil
+func (r *replica) finishFetch(f *snapshot.Fetch, err error) {
+	now := r.lock()
+	defer r.flushAndUnlock(now, nil)
+	r.snapshots.fetching, r.snapshots.lastError = false, nil
 	switch {
-	case n.closed:
+	case r.closed:
 	case errors.Is(err, snapshot.ErrSave):
-		n.fail(err)
+		r.fail(err)
 	case err != nil:
 		level := slog.LevelInfo
 		if !errors.Is(err, snapshot.ErrNotNeeded) {
 			level = slog.LevelWarn
-			n.snapshots.lastError, n.snapshots.lastWanted = err, f.Info.Index
+			r.snapshots.lastError, r.snapshots.lastWanted = err, f.Info.Index
 		}
-		n.log.add(level, "snapshot not copied", slog.String("from", f.Source.Node), slog.Uint64("index", f.Info.Index), slog.Any("error", err))
-		n.core.SnapshotFailed(now)
+		r.log.add(level, "snapshot not copied", slog.String("from", f.Source.Node), slog.Uint64("index", f.Info.Index), slog.Any("error", err))
+		r.core.SnapshotFailed(now)
 	default:
-		n.stats.Fetched++
-		n.snapshots.fetching = true // until installSnapshot
-		n.applier.toRestore = &f.Info
+		r.stats.Fetched++
+		r.snapshots.fetching = true // until installSnapshot
+		r.applier.toRestore = &f.Info
 	}
 }
 
@@ -74,41 +74,41 @@ var errInSnapshot = errors.New("raft: the entry is part of a snapshot from the l
 
 // installSnapshot restores the state machine from a snapshot that was copied from the
 // leader. The applier calls it between two batches.
-func (n *replica) installSnapshot(info SnapshotInfo) {
-	err := n.machine.restore(info)
-	now := n.lock()
-	defer n.flushAndUnlock(now, nil)
-	n.applier.toRestore, n.snapshots.fetching = nil, false
-	if n.closed {
+func (r *replica) installSnapshot(info SnapshotInfo) {
+	err := r.machine.restore(info)
+	now := r.lock()
+	defer r.flushAndUnlock(now, nil)
+	r.applier.toRestore, r.snapshots.fetching = nil, false
+	if r.closed {
 		return
 	}
 	if err != nil {
-		n.fail(fmt.Errorf("raft: restoring a snapshot from the leader: %w", err))
+		r.fail(fmt.Errorf("raft: restoring a snapshot from the leader: %w", err))
 		return
 	}
-	n.core.SnapshotInstalled(now, info)
-	n.unapplied, n.unappliedIndex = 0, info.Index
-	n.log.add(slog.LevelInfo, "snapshot restored", slog.Uint64("index", info.Index))
-	for _, w := range n.waiters.TakeProposed(info.Index, info.Term, nil) {
+	r.core.SnapshotInstalled(now, info)
+	r.unapplied, r.unappliedIndex = 0, info.Index
+	r.log.add(slog.LevelInfo, "snapshot restored", slog.Uint64("index", info.Index))
+	for _, w := range r.waiters.TakeProposed(info.Index, info.Term, nil) {
 		if w.Index > info.Index {
 			w.Finish(nil, errReplaced)
 		} else {
 			w.Finish(nil, peer.Uncertain(errInSnapshot))
 		}
 	}
-	n.setApplied(info.Index)
+	r.setApplied(info.Index)
 }
 
 // fetch copies and commits a snapshot.
-func (n *replica) fetch(f *snapshot.Fetch) error {
+func (r *replica) fetch(f *snapshot.Fetch) error {
 	var w SnapshotWriter
 	defer func() {
 		if w != nil {
 			_ = w.Abort() // does nothing after Commit
 		}
 	}()
-	err := f.Copy(n.requestContext, &n.host.fetches, func() (io.Writer, error) {
-		created, err := n.config.Storage.CreateSnapshot(f.Info)
+	err := f.Copy(r.requestContext, &r.host.fetches, func() (io.Writer, error) {
+		created, err := r.config.Storage.CreateSnapshot(f.Info)
 		if err == nil {
 			w = created
 		}
@@ -117,9 +117,9 @@ func (n *replica) fetch(f *snapshot.Fetch) error {
 	if err != nil {
 		return err
 	}
-	now := n.lock()
-	needed := !n.closed && n.core.BeginInstall(now, f.Info)
-	n.flushAndUnlock(now, nil)
+	now := r.lock()
+	needed := !r.closed && r.core.BeginInstall(now, f.Info)
+	r.flushAndUnlock(now, nil)
 	if !needed {
 		return snapshot.ErrNotNeeded
 	}
@@ -134,15 +134,15 @@ func (n *replica) fetch(f *snapshot.Fetch) error {
 const maxServedPieces = 512
 
 // handlePieceRequest returns a piece of a snapshot to a follower.
-func (n *replica) handlePieceRequest(from string, q peer.PieceRequest) ([]byte, error) {
-	served := &n.host.servedPieces
+func (r *replica) handlePieceRequest(from string, q peer.PieceRequest) ([]byte, error) {
+	served := &r.host.servedPieces
 	defer served.Add(-1)
 	if served.Add(1) > maxServedPieces {
 		return nil, fmt.Errorf("%w: %d pieces of snapshots are being read", ErrOverloaded, maxServedPieces)
 	}
-	return n.server.Piece(n.host.now(), q, func(index uint64) {
-		n.mu.Lock()
-		defer n.mu.Unlock()
-		n.retention.hold(n.host.now(), from, index)
+	return r.server.Piece(r.host.now(), q, func(index uint64) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.retention.hold(r.host.now(), from, index)
 	})
 }

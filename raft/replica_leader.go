@@ -15,37 +15,37 @@ import (
 )
 
 // startTransfer begins to give the leadership to a voter. It does not wait for the result.
-func (n *replica) startTransfer(to string) error {
-	return n.startLeaderOperation(func(now time.Duration) error { return n.core.TransferLeadership(now, to) })
+func (r *replica) startTransfer(to string) error {
+	return r.startLeaderOperation(func(now time.Duration) error { return r.core.TransferLeadership(now, to) })
 }
 
 // startReconfigure begins a membership change. It does not wait for the result.
-func (n *replica) startReconfigure(m Membership) error {
-	return n.startLeaderOperation(func(now time.Duration) error {
-		if err := n.checkVersion(m); err != nil {
+func (r *replica) startReconfigure(m Membership) error {
+	return r.startLeaderOperation(func(now time.Duration) error {
+		if err := r.checkVersion(m); err != nil {
 			return err
 		}
-		_, err := n.core.Reconfigure(now, m)
+		_, err := r.core.Reconfigure(now, m)
 		return err
 	})
 }
 
 // checkVersion returns an error if the membership has changed since the caller has read
 // it, unless it has changed to m. The caller holds mu.
-func (n *replica) checkVersion(m Membership) error {
-	present := n.core.Membership()
+func (r *replica) checkVersion(m Membership) error {
+	present := r.core.Membership()
 	present.Outgoing = nil
-	if m.Version == 0 || m.Version == n.core.MembershipHash() || n.core.Role() != core.Leader || present.Equal(m) {
+	if m.Version == 0 || m.Version == r.core.MembershipHash() || r.core.Role() != core.Leader || present.Equal(m) {
 		return nil
 	}
 	return fmt.Errorf("%w: it is %v, with the learners %v", ErrMembershipChanged, present.Voters, present.Learners)
 }
 
 // startLeaderOperation calls f with the lock. f starts a membership change or a leadership transfer.
-func (n *replica) startLeaderOperation(f func(now time.Duration) error) error {
-	now := n.lock()
-	defer n.flushAndUnlock(now, nil)
-	if err := n.unavailable(); err != nil {
+func (r *replica) startLeaderOperation(f func(now time.Duration) error) error {
+	now := r.lock()
+	defer r.flushAndUnlock(now, nil)
+	if err := r.unavailable(); err != nil {
 		return fmt.Errorf("%w: %w", ErrNotLeader, err) // so that the node that has sent the request looks for the next leader
 	}
 	err := f(now)
@@ -56,16 +56,16 @@ func (n *replica) startLeaderOperation(f func(now time.Duration) error) error {
 }
 
 // candidates is like successors, for a caller that does not hold mu.
-func (n *replica) candidates() []core.PeerStatus {
-	now := n.lock()
-	defer n.mu.Unlock()
-	return n.successors(now)
+func (r *replica) candidates() []core.PeerStatus {
+	now := r.lock()
+	defer r.mu.Unlock()
+	return r.successors(now)
 }
 
 // successors returns the connected voters, the best first. Those to which the whole log was sent
 // are equally good, and their order differs between groups. The caller holds mu.
-func (n *replica) successors(now time.Duration) []core.PeerStatus {
-	c, config := n.core, &n.config
+func (r *replica) successors(now time.Duration) []core.PeerStatus {
+	c, config := r.core, &r.config
 	voters := slices.DeleteFunc(c.Peers(), func(p core.PeerStatus) bool {
 		return p.Match == 0 || now-p.LastReply > config.Election || !c.Membership().IsVoter(p.ID)
 	})
@@ -85,57 +85,57 @@ func (n *replica) successors(now time.Duration) []core.PeerStatus {
 // replaceSlowLeader makes another voter the leader if the followers save entries faster
 // than this node, whose disk may hang. It reports whether a transfer is in progress. The
 // caller holds mu.
-func (n *replica) replaceSlowLeader(now time.Duration) bool {
-	if n.core.Transferee() != "" {
+func (r *replica) replaceSlowLeader(now time.Duration) bool {
+	if r.core.Transferee() != "" {
 		return true
 	}
-	if n.core.CommitIndex() <= n.core.SavedIndex() {
+	if r.core.CommitIndex() <= r.core.SavedIndex() {
 		return false
 	}
-	voters := n.successors(now)
-	i := slices.IndexFunc(voters, func(p core.PeerStatus) bool { return p.Match >= n.core.CommitIndex() })
-	if i < 0 || n.core.TransferLeadership(now, voters[i].ID) != nil {
+	voters := r.successors(now)
+	i := slices.IndexFunc(voters, func(p core.PeerStatus) bool { return p.Match >= r.core.CommitIndex() })
+	if i < 0 || r.core.TransferLeadership(now, voters[i].ID) != nil {
 		return false
 	}
-	n.log.add(slog.LevelWarn, "the storage is slow, so another node takes over", slog.String("leader", voters[i].ID))
+	r.log.add(slog.LevelWarn, "the storage is slow, so another node takes over", slog.String("leader", voters[i].ID))
 	return true
 }
 
 // checkProgress gives the watchdog a sample. A leader that is stalled begins to hand over. The
 // caller holds mu.
-func (n *replica) checkProgress(now time.Duration) {
-	if n.failure != nil {
+func (r *replica) checkProgress(now time.Duration) {
+	if r.failure != nil {
 		return
 	}
-	sample := workSample{saves: n.stats.Saves, savesDue: n.stats.Saves, applied: n.applier.index, applyDue: n.applyLimit()}
-	if n.saver.running {
+	sample := workSample{saves: r.stats.Saves, savesDue: r.stats.Saves, applied: r.applier.index, applyDue: r.applyLimit()}
+	if r.saver.running {
 		sample.savesDue++
 	}
-	if s := n.applier.toRestore; s != nil {
+	if s := r.applier.toRestore; s != nil {
 		sample.applyDue, sample.restoring = s.Index, true
 	}
-	reason := n.watchdog.observe(now, sample)
-	if n.core.Role() != core.Leader {
+	reason := r.watchdog.observe(now, sample)
+	if r.core.Role() != core.Leader {
 		return
 	}
-	applied, begun := n.watchdog.beginHandover()
+	applied, begun := r.watchdog.beginHandover()
 	if begun {
-		n.workers.Go(func() { n.handOverAfterStall(applied, reason) })
+		r.workers.Go(func() { r.handOverAfterStall(applied, reason) })
 	}
 }
 
 // handOverAfterStall gives the leadership to a voter that has applied an index.
-func (n *replica) handOverAfterStall(applied uint64, reason string) {
-	err := n.onStall(n.requestContext, func(r peer.Report) bool {
-		return r.Level == 0 || r.Flags == 0 && r.Applied >= applied
+func (r *replica) handOverAfterStall(applied uint64, reason string) {
+	err := r.onStall(r.requestContext, func(report peer.Report) bool {
+		return report.Level == 0 || report.Flags == 0 && report.Applied >= applied
 	})
 	if err != nil {
-		_ = wait.Sleep(n.requestContext, n.config.Election) // ends early with Close
+		_ = wait.Sleep(r.requestContext, r.config.Election) // ends early with Close
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.watchdog.endHandover()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.watchdog.endHandover()
 	if err == nil {
-		n.log.add(slog.LevelWarn, "another node takes over", slog.String("reason", reason))
+		r.log.add(slog.LevelWarn, "another node takes over", slog.String("reason", reason))
 	}
 }

@@ -13,14 +13,14 @@ import (
 
 // readIndexAsLeader waits until a majority has confirmed that this node is the leader. It returns an
 // index from which reads are linearizable, and the term.
-func (n *replica) readIndexAsLeader(ctx context.Context) (index, term uint64, err error) {
-	w := n.waiters.New()
-	first := n.queue.addRead(w)
+func (r *replica) readIndexAsLeader(ctx context.Context) (index, term uint64, err error) {
+	w := r.waiters.New()
+	first := r.queue.addRead(w)
 	if first {
-		n.proposeQueued()
+		r.proposeQueued()
 	}
 	if w.Wait(ctx) != waiters.Done {
-		return 0, 0, n.explainWait(ctx, "no majority has confirmed the leader yet")
+		return 0, 0, r.explainWait(ctx, "no majority has confirmed the leader yet")
 	}
 	index, term, err = w.Index, w.Term, w.Err
 	w.Recycle()
@@ -34,82 +34,82 @@ var errOtherHistory = errors.New("the node has applied no entry of the group of 
 // waitApplied waits until the entry at an index is applied. It returns ErrLeaderChanged if
 // the term ends before that entry is committed. The log of the next leader may be shorter,
 // and may not reach the index for a long time.
-func (n *replica) waitApplied(ctx context.Context, index, term uint64) error {
-	n.mu.Lock()
-	err := n.unavailable()
-	applied := n.applier.index >= index
-	if err == nil && applied && !n.published.founded {
+func (r *replica) waitApplied(ctx context.Context, index, term uint64) error {
+	r.mu.Lock()
+	err := r.unavailable()
+	applied := r.applier.index >= index
+	if err == nil && applied && !r.published.founded {
 		err = errOtherHistory
 	}
 	if err != nil || applied {
-		n.mu.Unlock()
+		r.mu.Unlock()
 		return err
 	}
-	done := n.waiters.AddApplied(index, term)
-	n.failStaleWaiters()
-	n.mu.Unlock()
+	done := r.waiters.AddApplied(index, term)
+	r.failStaleWaiters()
+	r.mu.Unlock()
 	select {
 	case err := <-done:
 		return err
 	case <-ctx.Done():
 	}
-	n.mu.Lock()
-	n.waiters.RemoveApplied(done)
-	waitingFor := fmt.Sprintf("the node needs entry %d; it has received %d and applied %d", index, n.core.LastIndex(), n.applier.index)
-	n.mu.Unlock()
-	return n.explainWait(ctx, waitingFor)
+	r.mu.Lock()
+	r.waiters.RemoveApplied(done)
+	waitingFor := fmt.Sprintf("the node needs entry %d; it has received %d and applied %d", index, r.core.LastIndex(), r.applier.index)
+	r.mu.Unlock()
+	return r.explainWait(ctx, waitingFor)
 }
 
 // startReads asks the core for one read index for all callers. If err is not nil, they
 // get this error. The caller holds mu.
-func (n *replica) startReads(now time.Duration, callers []*waiters.Waiter, err error) {
-	id := n.waiters.AddRead(callers)
+func (r *replica) startReads(now time.Duration, callers []*waiters.Waiter, err error) {
+	id := r.waiters.AddRead(callers)
 	if err == nil {
-		if err = n.core.ReadIndex(now, id); errors.Is(err, ErrNotLeader) {
+		if err = r.core.ReadIndex(now, id); errors.Is(err, ErrNotLeader) {
 			err = peer.ErrLeaderChanged
 		}
 	}
 	if err != nil {
-		n.waiters.FinishRead(id, 0, 0, err)
+		r.waiters.FinishRead(id, 0, 0, err)
 		return
 	}
-	n.stats.Reads += uint64(len(callers))
+	r.stats.Reads += uint64(len(callers))
 }
 
 // finishReads returns the answers of the core to the waiters. The caller holds mu.
-func (n *replica) finishReads() {
-	c := n.core
+func (r *replica) finishReads() {
+	c := r.core
 	var err error
 	if c.Role() != core.Leader {
 		err = peer.ErrLeaderChanged // the answers belong to a term that has ended since
 	}
-	for _, r := range c.Reads {
-		n.waiters.FinishRead(r.ID, r.Index, c.Term(), err)
+	for _, read := range c.Reads {
+		r.waiters.FinishRead(read.ID, read.Index, c.Term(), err)
 	}
 	for _, id := range c.LostReads {
-		n.waiters.FinishRead(id, 0, 0, peer.ErrLeaderChanged)
+		r.waiters.FinishRead(id, 0, 0, peer.ErrLeaderChanged)
 	}
 	c.Reads, c.LostReads = c.Reads[:0], c.LostReads[:0]
 }
 
 // failStaleWaiters returns ErrLeaderChanged to callers whose index is still uncommitted
 // when the term ends or this node is removed. The caller holds mu.
-func (n *replica) failStaleWaiters() {
-	n.waiters.FinishApplied(peer.ErrLeaderChanged, func(index, term uint64) bool {
-		return index > n.core.CommitIndex() && (term < n.core.Term() || n.published.removed)
+func (r *replica) failStaleWaiters() {
+	r.waiters.FinishApplied(peer.ErrLeaderChanged, func(index, term uint64) bool {
+		return index > r.core.CommitIndex() && (term < r.core.Term() || r.published.removed)
 	})
 }
 
 // setApplied wakes up the callers whose index is applied. The caller holds mu.
-func (n *replica) setApplied(applied uint64) {
-	n.applier.index = applied
-	n.waiters.FinishApplied(nil, func(index, _ uint64) bool { return index <= applied })
+func (r *replica) setApplied(applied uint64) {
+	r.applier.index = applied
+	r.waiters.FinishApplied(nil, func(index, _ uint64) bool { return index <= applied })
 }
 
 // learnCommit takes the commit index from a response of the leader, which arrives before the next
 // heartbeat.
-func (n *replica) learnCommit(term, commit uint64) {
-	now := n.lock()
-	n.core.LearnCommit(now, term, commit)
-	n.flushAndUnlock(now, nil)
+func (r *replica) learnCommit(term, commit uint64) {
+	now := r.lock()
+	r.core.LearnCommit(now, term, commit)
+	r.flushAndUnlock(now, nil)
 }

@@ -29,86 +29,86 @@ func (s *saver) unpark(work bool) bool {
 }
 
 // startSaver starts the goroutine if there is something to save. The caller holds mu.
-func (n *replica) startSaver() {
-	s := &n.saver
-	if !s.running && (n.core.HasBatch() || n.retention.compactTo > 0) {
+func (r *replica) startSaver() {
+	s := &r.saver
+	if !s.running && (r.core.HasBatch() || r.retention.compactTo > 0) {
 		s.running = true
 		if !s.unpark(true) {
-			n.workers.Add(1)
+			r.workers.Add(1)
 			go s.run()
 		}
 	}
 }
 
 // runSaver saves until there is nothing left to save.
-func (n *replica) runSaver() {
-	defer n.workers.Done()
+func (r *replica) runSaver() {
+	defer r.workers.Done()
 	returned := false
 	defer func() {
 		if !returned {
-			n.failAfterGoexit("the storage")
+			r.failAfterGoexit("the storage")
 		}
 	}()
 	wake := make(chan bool, 1)
 	for {
-		batch, hasBatch, compactTo := n.nextToSave(wake)
+		batch, hasBatch, compactTo := r.nextToSave(wake)
 		if !hasBatch && compactTo == 0 && !<-wake {
 			returned = true
 			return
 		}
 		if hasBatch {
-			n.finishSave(n.config.Storage.Save(batch))
+			r.finishSave(r.config.Storage.Save(batch))
 		}
 		if compactTo > 0 {
-			n.finishCompaction(compactTo, n.config.Storage.Compact(compactTo))
+			r.finishCompaction(compactTo, r.config.Storage.Compact(compactTo))
 		}
 	}
 }
 
 // nextToSave returns the arguments for the next calls of Save and Compact. If there are
 // none, the goroutine has to wait for wake.
-func (n *replica) nextToSave(wake chan bool) (batch Batch, hasBatch bool, compactTo uint64) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	s := &n.saver
-	if n.closed || n.failure != nil || !n.core.HasBatch() && n.retention.compactTo == 0 {
+func (r *replica) nextToSave(wake chan bool) (batch Batch, hasBatch bool, compactTo uint64) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := &r.saver
+	if r.closed || r.failure != nil || !r.core.HasBatch() && r.retention.compactTo == 0 {
 		s.running, s.parked, s.wake = false, true, wake
-		if n.checkRunning() != nil {
+		if r.checkRunning() != nil {
 			s.unpark(false)
 		}
 		return Batch{}, false, 0
 	}
-	compactTo, n.retention.compactTo = n.retention.compactTo, 0
+	compactTo, r.retention.compactTo = r.retention.compactTo, 0
 	if compactTo > 0 {
-		s.compaction.begin(n.host.now())
+		s.compaction.begin(r.host.now())
 	}
-	batch, hasBatch = n.core.NextBatch()
+	batch, hasBatch = r.core.NextBatch()
 	//lint:ignore SA1019 a Storage may still read it
 	batch.Restart = batch.ResetTo
 	return batch, hasBatch, compactTo
 }
 
 // finishSave tells the core that the batch is saved, or stops the node after an error.
-func (n *replica) finishSave(err error) {
-	now := n.lock()
-	defer n.flushAndUnlock(now, nil)
+func (r *replica) finishSave(err error) {
+	now := r.lock()
+	defer r.flushAndUnlock(now, nil)
 	switch {
-	case n.closed:
+	case r.closed:
 	case err != nil:
-		n.fail(fmt.Errorf("raft: saving: %w", err))
+		r.fail(fmt.Errorf("raft: saving: %w", err))
 	default:
-		n.core.Saved(now)
-		n.stats.Saves++
+		r.core.Saved(now)
+		r.stats.Saves++
 	}
 }
 
 // finishCompaction records the result of Storage.Compact. The node continues after an error.
-func (n *replica) finishCompaction(index uint64, err error) {
-	now := n.lock()
-	defer n.mu.Unlock()
+func (r *replica) finishCompaction(index uint64, err error) {
+	now := r.lock()
+	defer r.mu.Unlock()
 	if err != nil {
-		n.log.add(slog.LevelWarn, "the storage could not compact the log", slog.Uint64("index", index), slog.Any("error", err))
+		r.log.add(slog.LevelWarn, "the storage could not compact the log", slog.Uint64("index", index), slog.Any("error", err))
 		err = fmt.Errorf("compacting the log: %w", err)
 	}
-	n.saver.compaction.finish(now, n.config.Election, err)
+	r.saver.compaction.finish(now, r.config.Election, err)
 }

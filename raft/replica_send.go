@@ -24,15 +24,15 @@ var encodeBuffers = sync.Pool{New: func() any { return new(encodeBuffer) }}
 //
 // Consecutive messages to one node share a body, so that a follower can save their
 // entries together. If the next node gets the same messages, send uses the body again.
-func (n *replica) send(out *outbox) {
+func (r *replica) send(out *outbox) {
 	buffer := encodeBuffers.Get().(*encodeBuffer)
 	defer encodeBuffers.Put(buffer)
-	messages := n.core.Messages
+	messages := r.core.Messages
 	var encoded []core.Message // the contents of buffer
 	for i := 0; i < len(messages); {
 		m := &messages[i]
 		if out != nil && (m.Kind == core.MsgHeartbeat || m.Kind == core.MsgHeartbeatReply) {
-			n.addToOutbox(m, out)
+			r.addToOutbox(m, out)
 			i++
 			continue
 		}
@@ -41,45 +41,45 @@ func (n *replica) send(out *outbox) {
 		if !sameContent(encoded, next) {
 			buffer.body = append(buffer.body[:0], peer.Version)
 			for k := range next {
-				buffer.body = peer.AppendMessage(buffer.body, n.config.Group, &next[k])
+				buffer.body = peer.AppendMessage(buffer.body, r.config.Group, &next[k])
 			}
 		}
 		encoded = next
-		err := n.config.Transport.Send(m.To, n.host.config.Service, buffer.body)
-		n.countSent(err, len(next), len(buffer.body))
+		err := r.config.Transport.Send(m.To, r.host.config.Service, buffer.body)
+		r.countSent(err, len(next), len(buffer.body))
 	}
 	clear(messages)
-	n.core.Messages = messages[:0]
+	r.core.Messages = messages[:0]
 	if cap(buffer.body) > 2*maxBody {
 		buffer.body = nil
 	}
 }
 
 // addToOutbox adds a message to the body for its receiver. The caller holds mu.
-func (n *replica) addToOutbox(m *core.Message, out *outbox) {
+func (r *replica) addToOutbox(m *core.Message, out *outbox) {
 	b := out.bodyFor(m.To)
 	if len(b.body) == 0 {
 		b.body = append(b.body, peer.Version)
 	}
 	before := len(b.body)
-	b.body = peer.AppendMessage(b.body, n.config.Group, m)
-	n.countSent(nil, 1, len(b.body)-before)
+	b.body = peer.AppendMessage(b.body, r.config.Group, m)
+	r.countSent(nil, 1, len(b.body)-before)
 	if len(b.body) >= maxOutboxBody {
-		n.host.sendOutboxBody(b)
+		r.host.sendOutboxBody(b)
 	}
 }
 
 // countSent updates the Stats after a call of Transport.Send. There is no need to react
 // to an error, because the core sends lost messages again. The caller holds mu.
-func (n *replica) countSent(err error, messages, bytes int) {
-	n.stats.Sent += uint64(messages)
-	n.stats.SentBytes += uint64(bytes)
+func (r *replica) countSent(err error, messages, bytes int) {
+	r.stats.Sent += uint64(messages)
+	r.stats.SentBytes += uint64(bytes)
 	if err == nil {
 		return
 	}
-	n.stats.SendFailures += uint64(messages)
+	r.stats.SendFailures += uint64(messages)
 	if errors.Is(err, transport.ErrTooLarge) {
-		n.log.add(slog.LevelWarn, "a message is too large for the transport", slog.Any("error", err))
+		r.log.add(slog.LevelWarn, "a message is too large for the transport", slog.Any("error", err))
 	}
 }
 

@@ -23,45 +23,45 @@ type spaceCall struct {
 }
 
 // diskSpace returns the result of Node.DiskSpace.
-func (n *replica) diskSpace() (free, total uint64, err error) {
-	disk, ok := n.config.Storage.(spaceReporter)
+func (r *replica) diskSpace() (free, total uint64, err error) {
+	disk, ok := r.config.Storage.(spaceReporter)
 	if !ok {
 		return 0, 0, errors.ErrUnsupported
 	}
-	call, err := n.joinSpaceCall(disk)
+	call, err := r.joinSpaceCall(disk)
 	if err != nil {
 		return 0, 0, err
 	}
-	timeout := time.NewTimer(call.deadline - n.host.now())
+	timeout := time.NewTimer(call.deadline - r.host.now())
 	defer timeout.Stop()
 	select {
 	case <-call.done:
 		return call.free, call.total, call.err
 	case <-timeout.C:
-		return 0, 0, fmt.Errorf("raft: the storage has not told its free space within %v", n.config.Heartbeat)
+		return 0, 0, fmt.Errorf("raft: the storage has not told its free space within %v", r.config.Heartbeat)
 	}
 }
 
 // joinSpaceCall returns the running call, or starts one. It also works on a node that has failed,
 // because a full disk is a common cause.
-func (n *replica) joinSpaceCall(disk spaceReporter) (*spaceCall, error) {
-	now := n.lock()
-	defer n.mu.Unlock()
-	if n.closed {
+func (r *replica) joinSpaceCall(disk spaceReporter) (*spaceCall, error) {
+	now := r.lock()
+	defer r.mu.Unlock()
+	if r.closed {
 		return nil, ErrClosed
 	}
-	if n.spaceCall == nil {
-		call := &spaceCall{deadline: now + n.config.Heartbeat, done: make(chan struct{})}
-		n.spaceCall = call
-		n.workers.Go(func() { n.runSpaceCall(disk, call) })
+	if r.spaceCall == nil {
+		call := &spaceCall{deadline: now + r.config.Heartbeat, done: make(chan struct{})}
+		r.spaceCall = call
+		r.workers.Go(func() { r.runSpaceCall(disk, call) })
 	}
-	return n.spaceCall, nil
+	return r.spaceCall, nil
 }
 
-func (n *replica) runSpaceCall(disk spaceReporter, call *spaceCall) {
+func (r *replica) runSpaceCall(disk spaceReporter, call *spaceCall) {
 	call.free, call.total, call.err = disk.DiskSpace()
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.spaceCall = nil
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.spaceCall = nil
 	close(call.done)
 }

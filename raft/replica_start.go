@@ -43,57 +43,57 @@ func newReplica(host *Host, config Config) (*replica, error) {
 			return nil, fmt.Errorf("raft: restoring Config.Backup: %w", err)
 		}
 	}
-	n := &replica{
+	r := &replica{
 		host: host, config: config, name: config.Transport.Local(), heapIndex: -1,
 		nextTick: math.MaxInt64,
 	}
-	n.requestContext, n.cancelRequests = context.WithCancel(context.Background())
-	n.requests = peer.Requester{
-		Transport: config.Transport, Group: config.Group, Closed: n.requestContext,
-		Incarnation: draw.Key(config.Seed^uint64(time.Now().UnixNano()), "raft incarnation", n.name),
+	r.requestContext, r.cancelRequests = context.WithCancel(context.Background())
+	r.requests = peer.Requester{
+		Transport: config.Transport, Group: config.Group, Closed: r.requestContext,
+		Incarnation: draw.Key(config.Seed^uint64(time.Now().UnixNano()), "raft incarnation", r.name),
 	}
-	n.machine.durable, n.applier.index = durable, state.Snapshot.Index
-	n.log = logQueue{logger: config.Logger, node: n.name, group: config.Group, workers: &n.workers}
-	n.watchdog = watchdog{limit: stallTimeout * config.Election, log: &n.log}
-	n.machine.config = &n.config
-	n.server = snapshot.Server{
+	r.machine.durable, r.applier.index = durable, state.Snapshot.Index
+	r.log = logQueue{logger: config.Logger, node: r.name, group: config.Group, workers: &r.workers}
+	r.watchdog = watchdog{limit: stallTimeout * config.Election, log: &r.log}
+	r.machine.config = &r.config
+	r.server = snapshot.Server{
 		OpenNewest:   func() (snapshot.Reader, error) { return config.Storage.OpenSnapshot() },
-		OnUnreadable: n.replaceUnreadableSnapshot,
-		Workers:      &n.workers,
+		OnUnreadable: r.replaceUnreadableSnapshot,
+		Workers:      &r.workers,
 	}
-	n.saver.run, n.applier.run = n.runSaver, n.runApplier
-	n.machine.sessions = sessions.NewTable(MaxSessions)
+	r.saver.run, r.applier.run = r.runSaver, r.runApplier
+	r.machine.sessions = sessions.NewTable(MaxSessions)
 	if state.Snapshot.Index > 0 {
-		if err := n.machine.restore(state.Snapshot); err != nil {
+		if err := r.machine.restore(state.Snapshot); err != nil {
 			return nil, fmt.Errorf("raft: restoring the snapshot at index %d: %w", state.Snapshot.Index, err)
 		}
 	}
-	if n.core, err = core.New(config.coreConfig(disk), state, host.now()); err != nil {
+	if r.core, err = core.New(config.coreConfig(disk), state, host.now()); err != nil {
 		return nil, err
 	}
-	if err := durable.checkLog(n.core.LastIndex()); err != nil { // the core may have dropped entries
+	if err := durable.checkLog(r.core.LastIndex()); err != nil { // the core may have dropped entries
 		return nil, err
 	}
-	if err := n.replay(durable.applied); err != nil {
+	if err := r.replay(durable.applied); err != nil {
 		return nil, err
 	}
-	if e := recoveryEntry(n.core); e != nil {
-		if state.Snapshot, err = n.finishRecovery(e); err != nil {
+	if e := recoveryEntry(r.core); e != nil {
+		if state.Snapshot, err = r.finishRecovery(e); err != nil {
 			return nil, fmt.Errorf("raft: first start after Recover: %w", err)
 		}
-		if n.core, err = core.New(config.coreConfig(disk), state, host.now()); err != nil {
+		if r.core, err = core.New(config.coreConfig(disk), state, host.now()); err != nil {
 			return nil, err
 		}
 	}
-	n.retention = retention{core: n.core, config: &n.config, log: &n.log}
-	n.unappliedIndex, n.savedCommitIndex = n.applier.index, n.applier.index
+	r.retention = retention{core: r.core, config: &r.config, log: &r.log}
+	r.unappliedIndex, r.savedCommitIndex = r.applier.index, r.applier.index
 	if !isNew && config.Backup != nil {
-		n.log.add(slog.LevelWarn, "Config.Backup is ignored, because the storage is not empty")
+		r.log.add(slog.LevelWarn, "Config.Backup is ignored, because the storage is not empty")
 	}
-	if isNew && !n.core.Membership().Contains(n.name) {
-		n.log.add(slog.LevelInfo, "not a member of any group yet, waiting for Reconfigure")
+	if isNew && !r.core.Membership().Contains(r.name) {
+		r.log.add(slog.LevelInfo, "not a member of any group yet, waiting for Reconfigure")
 	}
-	return n, nil
+	return r, nil
 }
 
 // isEmpty reports whether nothing was ever saved.
@@ -102,19 +102,19 @@ func isEmpty(s State) bool {
 }
 
 // start lets the replica run, once its host can deliver messages to it.
-func (n *replica) start() {
-	now := n.lock()
-	n.flushAndUnlock(now, nil)
+func (r *replica) start() {
+	now := r.lock()
+	r.flushAndUnlock(now, nil)
 }
 
 // replay applies the log up to an index while the node starts.
-func (n *replica) replay(last uint64) error {
-	for a := &n.applier; a.index < last; {
-		entries := n.core.Entries(a.index+1, last, maxApplyBytes)
-		if err := n.machine.applyBatch(entries); err != nil {
+func (r *replica) replay(last uint64) error {
+	for a := &r.applier; a.index < last; {
+		entries := r.core.Entries(a.index+1, last, maxApplyBytes)
+		if err := r.machine.applyBatch(entries); err != nil {
 			return err
 		}
-		n.machine.countTowardSnapshot(entries)
+		r.machine.countTowardSnapshot(entries)
 		a.index += uint64(len(entries))
 	}
 	return nil
@@ -123,25 +123,25 @@ func (n *replica) replay(last uint64) error {
 // finishRecovery applies the log of the old group, and saves the snapshot that the entry
 // of Recover describes. The new group begins with this snapshot, so its nodes never see
 // the memberships and disks of the old one.
-func (n *replica) finishRecovery(e *Entry) (info SnapshotInfo, err error) {
+func (r *replica) finishRecovery(e *Entry) (info SnapshotInfo, err error) {
 	if err := info.UnmarshalBinary(e.Data); err != nil {
 		return info, err
 	}
-	if err := n.replay(e.Index - 1); err != nil {
+	if err := r.replay(e.Index - 1); err != nil {
 		return info, err
 	}
-	write, err := n.config.StateMachine.Snapshot()
+	write, err := r.config.StateMachine.Snapshot()
 	if err != nil {
 		return info, fmt.Errorf("the state machine: %w", err)
 	}
-	if err := n.machine.writeSnapshot(n.requestContext, info, n.machine.sessions.Append(nil), write); err != nil {
+	if err := r.machine.writeSnapshot(r.requestContext, info, r.machine.sessions.Append(nil), write); err != nil {
 		return info, err
 	}
-	if err := n.machine.durable.checkpoint(info.Index); err != nil {
+	if err := r.machine.durable.checkpoint(info.Index); err != nil {
 		return info, err
 	}
-	n.applier.index = info.Index
-	n.machine.resetSnapshotCount()
-	n.log.add(slog.LevelWarn, "recovered as a new group", slog.Uint64("last", e.Index-1), slog.Any("voters", info.Membership.Voters))
+	r.applier.index = info.Index
+	r.machine.resetSnapshotCount()
+	r.log.add(slog.LevelWarn, "recovered as a new group", slog.Uint64("last", e.Index-1), slog.Any("voters", info.Membership.Voters))
 	return info, nil
 }

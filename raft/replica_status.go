@@ -15,17 +15,17 @@ import (
 )
 
 // status returns the result of Node.Status.
-func (n *replica) status() Status {
-	now := n.lock()
-	defer n.mu.Unlock()
-	c := n.core
+func (r *replica) status() Status {
+	now := r.lock()
+	defer r.mu.Unlock()
+	c := r.core
 	s := Status{
-		Node: n.name, Group: n.config.Group, Role: Role(c.Role().String()), Term: c.Term(), Leader: c.Leader(),
-		Missing: slices.Clone(c.MissingVoters()), NoLeaderReason: n.noLeaderReason(), BehindReason: n.behindReason(),
-		First: c.FirstIndex(), Last: c.LastIndex(), Commit: c.CommitIndex(), Applied: n.applier.index,
-		Uncommitted: n.uncommitted, Unapplied: n.unapplied,
-		Membership: c.Membership().Clone(), LastContact: n.leaderSilence(now),
-		Failure: n.failure, SnapshotFailure: n.snapshotFailure(),
+		Node: r.name, Group: r.config.Group, Role: Role(c.Role().String()), Term: c.Term(), Leader: c.Leader(),
+		Missing: slices.Clone(c.MissingVoters()), NoLeaderReason: r.noLeaderReason(), BehindReason: r.behindReason(),
+		First: c.FirstIndex(), Last: c.LastIndex(), Commit: c.CommitIndex(), Applied: r.applier.index,
+		Uncommitted: r.uncommitted, Unapplied: r.unapplied,
+		Membership: c.Membership().Clone(), LastContact: r.leaderSilence(now),
+		Failure: r.failure, SnapshotFailure: r.snapshotFailure(),
 	}
 	if c.Role() != core.Leader {
 		s.Uncommitted = 0
@@ -39,7 +39,7 @@ func (n *replica) status() Status {
 		if c.Role() == core.Leader {
 			peer.Match, peer.Next, peer.State = p.Match, p.Next, PeerState(p.State.String())
 			peer.LastContact = now - p.LastReply
-			peer.Active = peer.LastContact <= n.config.Election
+			peer.Active = peer.LastContact <= r.config.Election
 		}
 		s.Peers = append(s.Peers, peer)
 	}
@@ -47,133 +47,133 @@ func (n *replica) status() Status {
 }
 
 // leaderSilence returns Status.LastContact. The caller holds mu.
-func (n *replica) leaderSilence(now time.Duration) time.Duration {
+func (r *replica) leaderSilence(now time.Duration) time.Duration {
 	switch {
-	case n.core.Role() == core.Leader:
+	case r.core.Role() == core.Leader:
 		return 0
-	case n.ledUntil > 0:
-		return now - max(n.ledUntil, n.core.LastContact())
+	case r.ledUntil > 0:
+		return now - max(r.ledUntil, r.core.LastContact())
 	}
-	return now - n.core.LastContact()
+	return now - r.core.LastContact()
 }
 
 // report returns what this node tells other nodes about itself.
-func (n *replica) report() peer.Report {
-	r := n.reportProgress()
-	r.Release = release.Version()
-	free, total, err := n.diskSpace()
+func (r *replica) report() peer.Report {
+	report := r.reportProgress()
+	report.Release = release.Version()
+	free, total, err := r.diskSpace()
 	if err == nil {
-		r.FreeSpace, r.TotalSpace = free, total
+		report.FreeSpace, report.TotalSpace = free, total
 	}
-	r.Clock = machineClock(n.config.Transport)
-	return r
+	report.Clock = machineClock(r.config.Transport)
+	return report
 }
 
 // reportProgress returns the fields of a report that mu guards.
-func (n *replica) reportProgress() peer.Report {
-	now := n.lock()
-	defer n.mu.Unlock()
-	r := peer.Report{Level: protocolLevel, Version: n.config.Version, Applied: n.applier.index}
-	r.Reason = cmp.Or(n.noLeaderReason(), n.behindReason())
-	if n.failure != nil {
-		r.Reason = n.failure.Error()
+func (r *replica) reportProgress() peer.Report {
+	now := r.lock()
+	defer r.mu.Unlock()
+	report := peer.Report{Level: protocolLevel, Version: r.config.Version, Applied: r.applier.index}
+	report.Reason = cmp.Or(r.noLeaderReason(), r.behindReason())
+	if r.failure != nil {
+		report.Reason = r.failure.Error()
 	}
-	if n.failure != nil || n.watchdog.warned || n.snapshots.fetching {
-		r.Flags |= peer.ReportStalled
+	if r.failure != nil || r.watchdog.warned || r.snapshots.fetching {
+		report.Flags |= peer.ReportStalled
 	}
-	if n.stopping.Load() {
-		r.Flags |= peer.ReportStopping
+	if r.stopping.Load() {
+		report.Flags |= peer.ReportStopping
 	}
-	c := n.core
+	c := r.core
 	if c.Leader() == "" {
-		r.Flags |= peer.ReportNoLeader
+		report.Flags |= peer.ReportNoLeader
 	}
 	if !c.Registered() {
-		r.Flags |= peer.ReportNewDisk
+		report.Flags |= peer.ReportNewDisk
 	}
-	r.Silence = n.leaderSilence(now)
+	report.Silence = r.leaderSilence(now)
 	for _, p := range c.Peers() {
 		if c.Role() != core.Leader {
 			break
 		}
-		r.Peers = append(r.Peers, peer.Contact{Node: p.ID, Silence: now - p.LastReply})
-		if now-p.LastReply > n.config.Election {
-			r.Unheard = append(r.Unheard, p.ID)
+		report.Peers = append(report.Peers, peer.Contact{Node: p.ID, Silence: now - p.LastReply})
+		if now-p.LastReply > r.config.Election {
+			report.Unheard = append(report.Unheard, p.ID)
 		}
 	}
-	if failure := n.snapshotFailure(); failure != nil {
-		r.SnapshotFailure = failure.Error()
+	if failure := r.snapshotFailure(); failure != nil {
+		report.SnapshotFailure = failure.Error()
 	}
-	r.Group, r.Saved = n.groupID(), min(c.SavedIndex(), c.CommitIndex())
-	r.SaveAge, r.ApplyAge = n.watchdog.storage.age, n.watchdog.machine.age
-	return r
+	report.Group, report.Saved = r.groupID(), min(c.SavedIndex(), c.CommitIndex())
+	report.SaveAge, report.ApplyAge = r.watchdog.storage.age, r.watchdog.machine.age
+	return report
 }
 
 // explainWait returns the error of ctx, which has ended, with the reason why the caller had to
 // wait. If the node knows of no fault, the reason is waitingFor.
-func (n *replica) explainWait(ctx context.Context, waitingFor string) error {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if reason := n.noLeaderReason(); reason != "" {
+func (r *replica) explainWait(ctx context.Context, waitingFor string) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if reason := r.noLeaderReason(); reason != "" {
 		return fmt.Errorf("%w: no leader, because %s", contexterror.Of(ctx), reason)
 	}
-	return fmt.Errorf("%w: %s", contexterror.Of(ctx), cmp.Or(n.behindReason(), waitingFor))
+	return fmt.Errorf("%w: %s", contexterror.Of(ctx), cmp.Or(r.behindReason(), waitingFor))
 }
 
 // noLeaderReason returns Status.NoLeaderReason. The caller holds mu.
-func (n *replica) noLeaderReason() string {
-	if c := n.core; c.Leader() == "" && c.LastIndex() == 0 && !c.Membership().Contains(n.name) {
-		return fmt.Sprintf("node %s is not a member of any group yet, waiting for Reconfigure", n.name)
+func (r *replica) noLeaderReason() string {
+	if c := r.core; c.Leader() == "" && c.LastIndex() == 0 && !c.Membership().Contains(r.name) {
+		return fmt.Sprintf("node %s is not a member of any group yet, waiting for Reconfigure", r.name)
 	}
-	return n.core.NoLeaderReason()
+	return r.core.NoLeaderReason()
 }
 
 // lacksVoters reports whether the node knows why there is no leader.
-func (n *replica) lacksVoters() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.noLeaderReason() != ""
+func (r *replica) lacksVoters() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.noLeaderReason() != ""
 }
 
 // behindReason returns Status.BehindReason. The caller holds mu.
-func (n *replica) behindReason() string {
-	silence := n.host.now() - n.core.LastContact()
-	switch reason := n.watchdog.stallReason(n.applier.toRestore != nil); {
-	case n.closed || n.failure != nil:
+func (r *replica) behindReason() string {
+	silence := r.host.now() - r.core.LastContact()
+	switch reason := r.watchdog.stallReason(r.applier.toRestore != nil); {
+	case r.closed || r.failure != nil:
 		return ""
 	case reason != "":
 		return reason
-	case n.applier.toRestore != nil:
+	case r.applier.toRestore != nil:
 		return "the state machine is restoring a snapshot"
-	case n.snapshots.lastError != nil && n.core.CommitIndex() < n.snapshots.lastWanted:
-		return fmt.Sprintf("the node needs a snapshot, and the last attempt to copy it has failed: %v", n.snapshots.lastError)
-	case n.snapshots.fetching:
+	case r.snapshots.lastError != nil && r.core.CommitIndex() < r.snapshots.lastWanted:
+		return fmt.Sprintf("the node needs a snapshot, and the last attempt to copy it has failed: %v", r.snapshots.lastError)
+	case r.snapshots.fetching:
 		return "the node is copying a snapshot"
-	case n.core.Role() == core.Follower && n.core.Leader() != "" && silence > n.config.Election:
-		return fmt.Sprintf("leader %q has sent nothing for %v", n.core.Leader(), silence.Round(time.Millisecond))
+	case r.core.Role() == core.Follower && r.core.Leader() != "" && silence > r.config.Election:
+		return fmt.Sprintf("leader %q has sent nothing for %v", r.core.Leader(), silence.Round(time.Millisecond))
 	}
 	return ""
 }
 
 // counters returns the Stats that the replica counts.
-func (n *replica) counters() Stats {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.stats
+func (r *replica) counters() Stats {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.stats
 }
 
-// addOne adds 1 to a counter of n.stats.
-func (n *replica) addOne(counter *uint64) {
-	n.mu.Lock()
+// addOne adds 1 to a counter of r.stats.
+func (r *replica) addOne(counter *uint64) {
+	r.mu.Lock()
 	*counter++
-	n.mu.Unlock()
+	r.mu.Unlock()
 }
 
 // logUnlessClosed logs a record for a caller whose goroutine Close does not wait for.
-func (n *replica) logUnlessClosed(level slog.Level, text string, attrs ...slog.Attr) {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	if !n.closed {
-		n.log.add(level, text, attrs...)
+func (r *replica) logUnlessClosed(level slog.Level, text string, attrs ...slog.Attr) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.closed {
+		r.log.add(level, text, attrs...)
 	}
 }

@@ -42,38 +42,38 @@ func (v view) commitIndexInTerm(term uint64) uint64 {
 }
 
 // view returns the present state.
-func (n *replica) view() view {
-	now := n.lock()
-	defer n.mu.Unlock()
-	c := n.core
+func (r *replica) view() view {
+	now := r.lock()
+	defer r.mu.Unlock()
+	c := r.core
 	return view{
 		role: c.Role(), term: c.Term(), leader: c.Leader(), transferee: c.Transferee(),
 		commit: c.CommitIndex(), saved: c.SavedIndex(), last: c.LastIndex(), silence: now - c.LastContact(),
 		membership: c.Membership(), membershipIndex: c.MembershipIndex(), changing: c.MembershipChanging(),
-		founded: n.published.founded, registered: c.Registered(),
-		ended: n.checkRunning(), unavailable: n.unavailable(), changed: n.changed.Next(),
+		founded: r.published.founded, registered: c.Registered(),
+		ended: r.checkRunning(), unavailable: r.unavailable(), changed: r.changed.Next(),
 	}
 }
 
 // isMember reports whether a node is a member, as far as this one knows. That includes a node whose
 // removal is not committed, and on a leader a future voter that catches up.
-func (n *replica) isMember(name string) bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return name == n.name || slices.ContainsFunc(n.core.Peers(), func(p core.PeerStatus) bool { return p.ID == name })
+func (r *replica) isMember(name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return name == r.name || slices.ContainsFunc(r.core.Peers(), func(p core.PeerStatus) bool { return p.ID == name })
 }
 
 // hasProposers reports whether a caller still waits for a command in the log.
-func (n *replica) hasProposers() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.waiters.HasProposers()
+func (r *replica) hasProposers() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.waiters.HasProposers()
 }
 
 // waitFor waits until changed, which is from a view, is closed, but at most for a heartbeat
 // interval. It returns an error if ctx ends.
-func (n *replica) waitFor(ctx context.Context, changed <-chan struct{}) error {
-	timer := time.NewTimer(n.config.Heartbeat)
+func (r *replica) waitFor(ctx context.Context, changed <-chan struct{}) error {
+	timer := time.NewTimer(r.config.Heartbeat)
 	defer timer.Stop()
 	select {
 	case <-ctx.Done():
@@ -86,9 +86,9 @@ func (n *replica) waitFor(ctx context.Context, changed <-chan struct{}) error {
 
 // waitUntil waits until check returns true, and returns the error of check. It calls check after
 // every change of the published state, without mu.
-func (n *replica) waitUntil(ctx context.Context, check func(view) (done bool, err error)) error {
+func (r *replica) waitUntil(ctx context.Context, check func(view) (done bool, err error)) error {
 	for {
-		v := n.view()
+		v := r.view()
 		done, err := check(v)
 		if done {
 			return err
@@ -99,17 +99,17 @@ func (n *replica) waitUntil(ctx context.Context, check func(view) (done bool, er
 		select {
 		case <-v.changed:
 		case <-ctx.Done():
-			return peer.Uncertain(n.explainWait(ctx, "the change is not complete"))
+			return peer.Uncertain(r.explainWait(ctx, "the change is not complete"))
 		}
 	}
 }
 
 // poll waits until done returns true or the node has ended. It calls done without mu. Polling
 // keeps all signalling out of the path of a command.
-func (n *replica) poll(ctx context.Context, waitingFor string, done func(view) bool) error {
-	for v := n.view(); v.ended == nil && !done(v); v = n.view() {
-		if wait.Sleep(ctx, min(n.config.Heartbeat, DefaultHeartbeat)/8) != nil {
-			return n.explainWait(ctx, waitingFor)
+func (r *replica) poll(ctx context.Context, waitingFor string, done func(view) bool) error {
+	for v := r.view(); v.ended == nil && !done(v); v = r.view() {
+		if wait.Sleep(ctx, min(r.config.Heartbeat, DefaultHeartbeat)/8) != nil {
+			return r.explainWait(ctx, waitingFor)
 		}
 	}
 	return nil

@@ -23,7 +23,7 @@ func TestMutants(t *testing.T) {
 		},
 		{
 			Test: test, Name: "Barrier vouches for the data of a backup", Seed: 22, Want: "invariant 1",
-			File: "../../raft/replica_reads.go", Old: "applied && !n.published.founded", New: "false",
+			File: "../../raft/replica_reads.go", Old: "applied && !r.published.founded", New: "false",
 			Also: []mutant.Edit{{File: "../../raft/core/core.go", Old: "case c.contradictsBackup(m):", New: "case false:"}},
 		},
 		{
