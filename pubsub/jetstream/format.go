@@ -7,7 +7,7 @@ package jetstream
 //	                                       and parley.group.ID.letter.RANDOM (see letters.go)
 //
 // A group exists if its stream exists. ID is random, so that the consumers of a deleted
-// group cannot change a new group with the same name. partitioned.go describes groups of format 1.
+// group cannot change a new group with the same name. format1_group.go describes groups of format 1.
 //
 // The payload of a message is its value. All other fields are in the header Parley, encoded
 // like the query of a URL. Headers are repeated as NATS headers for plain clients. The sequence

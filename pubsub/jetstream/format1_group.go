@@ -1,7 +1,7 @@
 package jetstream
 
-// The files partition*.go serve groups of format 1, which release 2 has written. A group keeps
-// that format while consumers of release 2 run. Then upgrade.go converts it.
+// The files format1_*.go serve groups of format 1, which release 2 has written. A group keeps
+// that format while consumers of release 2 run. Then format1_upgrade.go converts it.
 //
 //	stream parley=TOPIC          consumers GROUP=ID=PARTITION
 //	stream parley=TOPIC=GROUP    subjects parley.group.ID.dead.OFFSET
