@@ -98,7 +98,7 @@ step_upgrade() {
 	local release
 	release=$(tail -n 1 .ci/releases)
 	build_kv "$release"
-	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' . -released-kv "$work/$release/kv"
+	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' ./kv -released-kv "$work/$release/kv"
 	unpack 4d618e6 # the only release whose pbft writes snapshots of version 1
 	go -C "$tree/verify" test -c -o "$work/4d618e6/pbft" ./pbft
 	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' ./pbft -released-pbft "$work/4d618e6/pbft"

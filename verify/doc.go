@@ -1,30 +1,19 @@
-// Package verify has the end-to-end tests of Parley. Most of them run examples/kv as
-// real processes, in both of its modes: with -mode ap the servers use package quorum,
-// with -mode cp they use package raft.
+// Package verify has the end-to-end tests of Parley, in these folders:
 //
-// The tests need Linux, prlimit, redis-cli and redis-benchmark (Debian package redis-tools).
-//
-//   - cluster_test.go starts, kills, pauses and isolates servers. The servers talk to
-//     each other through the proxies of proxy_test.go, which can block a connection.
-//   - load_test.go writes and reads during faults, and knows which values a read may
-//     return.
-//   - history_test.go records commands and replies, and uses porcupine to check that
-//     they are linearizable. After a failure it writes a diagram of the history.
-//   - quorum_test.go and raft_test.go inject faults into the servers of one mode.
-//     quorum_nodes_test.go also adds and removes servers.
-//   - simulation_test.go runs nodes of package raft in a simulated network. To run more
-//     seeds: SIM_SEEDS=1000 go test -run Simulated
-//   - quorum_commands_test.go restores the backups of kv, and aborts a change of its nodes.
+//   - behaviour finds the situations in which a program does worse than with a release.
+//   - cache runs a cache in three processes.
+//   - clients runs the clients of gRPC, PostgreSQL and Redis in simulated networks.
+//   - durable kills Raft nodes whose state machine is a bbolt database.
+//   - kv runs the servers of examples/kv through faults, with real Redis clients.
+//   - ml opens the page of examples/ml in Chromium, and kills its processes.
 //   - operate follows the runbooks with the command parley, and tests the page of package admin.
-//   - pipeline_test.go checks with porcupine that pipelined commands keep their order.
-//   - start/ follows docs/getting-started.md, and builds the examples that users are told to copy.
-//   - restart_test.go restarts servers under load, and allows no command to fail.
-//   - durable/ kills Raft nodes whose state machine is a bbolt database.
-//   - pubsub/ kills a process with a durable log while callers append and a group consumes.
-//   - clients/ runs the clients of gRPC, PostgreSQL and Redis in simulated networks.
-//   - ml/ opens the page of examples/ml in Chromium, and kills its processes.
-//   - redis_test.go uses real Redis clients, badclients_test.go sends invalid requests
-//     and certificates, and demo_test.go runs the demos.
-//
-// With -race, the race detector also watches the servers.
+//   - pbft checks the histories of pbft nodes that run in real processes.
+//   - pictures draws the pictures of docs/concepts.md from runs in the simulator.
+//   - postgres tests package retry with a real PostgreSQL server.
+//   - pubsub kills a process with a durable log while callers append and a group consumes.
+//   - replicate runs replicated counters in three processes.
+//   - rights checks what SECURITY.md says about nodes that are no members.
+//   - stack tests retries, balancer and breakers together, with net/http and gRPC.
+//   - start follows docs/getting-started.md, and builds the examples that users are told to copy.
+//   - storeddata stores data with one release, and opens it with another.
 package verify

@@ -1,6 +1,6 @@
 //go:build race
 
-package verify
+package kv
 
 // buildFlags turns on the race detector in the servers if the tests have it.
 const buildFlags = "-race"

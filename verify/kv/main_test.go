@@ -1,4 +1,4 @@
-package verify
+package kv
 
 import (
 	"fmt"
@@ -22,7 +22,7 @@ func TestMain(m *testing.M) {
 		os.Exit(1)
 	}
 	kvBinary = filepath.Join(dir, "kv")
-	build := exec.Command("go", "build", "-C", "../examples", buildFlags, "-o", kvBinary, "./kv")
+	build := exec.Command("go", "build", "-C", "../../examples", buildFlags, "-o", kvBinary, "./kv")
 	build.Stdout, build.Stderr = os.Stderr, os.Stderr
 	if err := build.Run(); err != nil {
 		fmt.Fprintln(os.Stderr, "building examples/kv:", err)

@@ -1,5 +1,5 @@
 //go:build !race
 
-package verify
+package kv
 
 const buildFlags = "-race=false"
