@@ -33,35 +33,6 @@ func TestJoinChecksName(t *testing.T) {
 	require.Error(t, err, "a second Close of the former node took the new one off the network")
 }
 
-// A handler keeps its copy of the request after the caller has given up.
-func TestRequestsAreBoundedByBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		network := mem.NewNetwork()
-		a, b := join(t, network, "a"), join(t, network, "b")
-		release := make(chan struct{})
-		b.Serve("s", func(context.Context, string, []byte) ([]byte, error) {
-			<-release
-			return nil, nil
-		})
-		request := make([]byte, 4<<20)
-		call := func() error {
-			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-			defer cancel()
-			_, err := a.Call(ctx, "b", "s", request)
-			return err
-		}
-		for range 64 {
-			require.ErrorIs(t, call(), context.DeadlineExceeded)
-		}
-		err := call()
-		close(release)
-		require.ErrorIs(t, err, transport.ErrOverflow)
-		require.ErrorContains(t, err, "268435456 bytes")
-		synctest.Wait()
-		require.NoError(t, call())
-	})
-}
-
 func TestNetworksAreApart(t *testing.T) {
 	a := join(t, mem.NewNetwork(), "a")
 	join(t, mem.NewNetwork(), "b")

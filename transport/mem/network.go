@@ -63,7 +63,10 @@ func (n *Network) connect(from *Transport, to string) (*link, error) {
 	if peer == nil {
 		return nil, callerror.WithNotSent(transport.ErrUnreachable, true)
 	}
-	l := &link{from: from, to: peer, inbox: peer.inboxFrom(from.name)}
+	l := &link{
+		from: from, to: peer, inbox: peer.inboxFrom(from.name),
+		turn: make(chan struct{}, 1), wake: make(chan struct{}, 1),
+	}
 	peer.in[l] = struct{}{}
 	from.mu.Lock()
 	from.out[to] = l
