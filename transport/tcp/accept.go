@@ -28,7 +28,7 @@ func (t *Transport) acceptLoop() {
 			return
 		}
 		// Some errors are temporary, for example when the process has no file descriptors left.
-		t.config.Logger.Warn("accept failed", "node", t.name, "error", err)
+		t.config.Logger.Log(t.ctx, t.acceptWarnings.level("", err), "accept failed", "node", t.name, "error", err)
 		select {
 		case <-time.After(pause):
 			pause = min(2*pause, maxPause)
@@ -58,11 +58,11 @@ func (t *Transport) logRefusal(raw net.Conn, err error) {
 	if t.closed() {
 		return
 	}
-	level := slog.LevelWarn
-	if isHangUp(err) {
-		// The other side has closed the connection without sending anything. Load balancers
-		// and port monitors do that to check that the node accepts connections.
-		level = slog.LevelDebug
+	// Load balancers and port monitors close the connection without sending anything, to check
+	// that the node accepts connections.
+	level := slog.LevelDebug
+	if !isHangUp(err) {
+		level = t.acceptWarnings.level(hostOf(raw), err)
 	}
 	t.config.Logger.Log(t.ctx, level, "connection refused", "node", t.name, "address", remoteAddress(raw), "error", err)
 }

@@ -32,12 +32,8 @@ type conn struct {
 	ready        chan struct{} // closed when small is connected
 	done         chan struct{} // closed when the connection has failed or was closed
 
-	calls         callTable                       // made by this node; only if dialled
-	requests      requestQueue                    // of the peer; only if not dialled
-	replying      atomic.Int64                    // bytes of responses that are about to be queued
-	lastDropped   atomic.Pointer[droppedResponse] // nil once there is room for it
-	waiting       atomic.Int64                    // requests that wait for room
-	bufferWritten chan struct{}                   // 1 slot; wakes one request that waits for room
+	calls    callTable    // made by this node; only if dialled
+	requests requestQueue // of the peer; only if not dialled
 
 	// One-way messages of one service must stay in order. So a service that has sent a
 	// large message sends all later ones on the large stream, too. The node that
@@ -60,7 +56,6 @@ func newConn(p *peer, dialled bool, id connID) *conn {
 	c := &conn{
 		t: p.t, peer: p, dialled: dialled, id: id,
 		ready: make(chan struct{}), done: make(chan struct{}),
-		bufferWritten:         make(chan struct{}, 1),
 		wakeLarge:             make(chan struct{}, 1),
 		servicesOnLargeStream: map[string]bool{},
 	}

@@ -37,22 +37,23 @@
 // # Limits
 //
 // A node holds at most Config.MaxMemory bytes for its peers, by default 128 MiB. That covers
-// everything that waits to be sent, large bodies that are arriving, and requests until their
-// handlers return. Each peer may hold as much as is still free, so one slow peer gets at most
-// half. Clients, which are the peers that the node has never dialled, together get at most three
-// quarters. A peer that keeps up always has room for small messages and a few small calls.
+// the queues, large bodies that are arriving, and requests until their handlers return. Each peer
+// may hold as much as is still free, so one slow peer gets about half. Clients, which are the peers
+// that the node has never dialled, together get at most three quarters. A peer that keeps up always
+// has room for small messages and a few small calls.
 //
-// Past the limit, Send and Call return ErrOverflow at once, and the node refuses requests with
-// ErrOverflow and drops large messages. While many responses wait for a peer, up to 512 of its
-// requests wait before their handlers start. They get ErrOverflow if the peer reads nothing for
-// 250 to 500 ms. If a handler has run and its response has no room, the call fails with
-// ErrUnreachable, as if the connection had been lost. That happens if the running handlers of one
-// peer together return more than its share, so raise MaxMemory for such a load. Each error names
-// the limit.
+// A burst of calls waits while the peers read. Responses without room wait outside of the limit:
+// up to four times MaxMemory, and once more for peers with few of them. While many wait for a peer,
+// its further requests wait before their handlers start. The stop function of Serve waits for these
+// responses, and Close does not. A large body that arrives waits up to 4 s for room.
 //
-// The limit does not cover what handlers allocate, or the buffers of the connections. Those take
-// about 100 KiB for each connection, and up to 1.5 MiB while its peer does not read.
-// Config.MaxPeers limits their number. The garbage collector can double all of these figures.
+// If nothing is read for 4 s, or if more would have to wait, calls fail with an error that names
+// the limit. It is ErrOverflow if the handler has not run, and else ErrUnreachable. Send never
+// waits, and a node that has no room for a request of up to 64 KiB refuses it at once.
+//
+// Only Config.MaxCalls limits what running handlers allocate. The buffers of a connection take
+// about 100 KiB, and up to 1.5 MiB while its peer does not read. Config.MaxPeers limits their
+// number. The garbage collector can double all of these figures.
 //
 // # What to know
 //

@@ -17,6 +17,12 @@ const (
 type memoryBudget struct {
 	limit int64 // Config.MaxMemory
 	used  atomic.Int64
+
+	responses atomic.Int64  // the part of used that is in the queues of accepted connections
+	waiting   atomic.Int64  // the bytes of all backlogs, which are no part of used
+	backlogs  atomic.Int64  // the number of streams for which responses wait
+	writes    atomic.Uint64 // counts the writes from buffers that are part of used
+	written   chan struct{} // unbuffered; wakes one response that waits for the room of other peers
 }
 
 // A memoryAccount counts the bytes that a node holds for one peer: queued frames, large frames
@@ -31,13 +37,26 @@ type memoryAccount struct {
 	member *atomic.Bool // see peer.member
 }
 
-// free returns how much of the budget is left for this peer. A quarter is only for members.
-func (a *memoryAccount) free() int64 {
-	limit := a.budget.limit
-	if !a.member.Load() {
-		limit -= limit / 4
+// limit returns how much of the budget is open to this peer. A quarter is only for members.
+func (a *memoryAccount) limit() int64 {
+	if a.member.Load() {
+		return a.budget.limit
 	}
-	return limit - a.budget.used.Load()
+	return a.budget.limit - a.budget.limit/4
+}
+
+// free returns how much of the budget is left for this peer.
+func (a *memoryAccount) free() int64 { return a.limit() - a.budget.used.Load() }
+
+// fitsResponse reports whether the peer may hold another buffer of n bytes for responses. Responses
+// can wait and requests cannot, so responses together take only an eighth of the budget. The first
+// buffer of a stream has only to leave an eighth, so that no peer waits for a few slow ones.
+func (a *memoryAccount) fitsResponse(n int64, isFirst bool) bool {
+	limit := a.budget.limit / 8
+	if isFirst {
+		limit = a.limit() - limit
+	}
+	return a.budget.responses.Load()+n <= limit && a.fits(n)
 }
 
 // fits reports whether the peer may hold n more bytes.
@@ -51,6 +70,16 @@ func (a *memoryAccount) fits(n int64) bool {
 func (a *memoryAccount) reserve(n int) bool {
 	used := a.add(n)
 	if used <= guaranteedMemory || used <= a.free()+int64(n) {
+		return true
+	}
+	a.release(n)
+	return false
+}
+
+// reserveBeyondShare counts n more bytes if the budget has them, whatever the peer holds.
+func (a *memoryAccount) reserveBeyondShare(n int) bool {
+	a.add(n)
+	if a.free() >= 0 {
 		return true
 	}
 	a.release(n)

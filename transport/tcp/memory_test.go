@@ -20,7 +20,10 @@ func unlimitedMemory() *memoryAccount {
 }
 
 // smallLimits keeps the tests of the limits quick.
-var smallLimits = Config{MaxMessage: 256 << 10, MaxMemory: 16 << 20, KeepAlive: time.Hour, StallTimeout: time.Hour}
+var smallLimits = Config{
+	MaxMessage: 256 << 10, MaxMemory: 16 << 20,
+	KeepAlive: time.Hour, StallTimeout: time.Hour, maxStall: 100 * time.Millisecond,
+}
 
 // connectSlowPeer returns the stream for small bodies of a peer that never reads large ones.
 func connectSlowPeer(t *testing.T, node *Transport, name string) *rawPeer {

@@ -19,11 +19,12 @@ var errConnClosed = errors.New("connection is closed")
 
 // A sendQueue holds the frames that wait to be written to one stream.
 type sendQueue struct {
-	limit     int // in bytes, for messages and requests
-	checksums bool
-	pool      *bufferPool
-	memory    *memoryAccount
-	reserved  atomic.Int64 // the part of memory that this queue holds
+	limit        int // in bytes, for messages and requests
+	checksums    bool
+	pool         *bufferPool
+	memory       *memoryAccount
+	reserved     atomic.Int64 // the part of memory that this queue holds
+	forResponses bool         // the peer has dialled the connection
 
 	mu      sync.Mutex
 	buffers []queuedBuffer
@@ -67,26 +68,41 @@ func (q *sendQueue) addLocked(h header, name string, body []byte) error {
 		return fmt.Errorf("%w: %d bytes wait to be written, and MaxQueue is %d", transport.ErrOverflow, waiting, q.limit)
 	}
 	if !q.reserveRoom(size) {
-		return fmt.Errorf("%w: %s", transport.ErrOverflow, q.memory.describeLimit())
+		return noRoomError{fmt.Errorf("%w: %s", transport.ErrOverflow, q.memory.describeLimit())}
 	}
 	q.push(h, name, body)
 	q.added++
 	return nil
 }
 
-// addResponse adds a response, unless the queue is closed. It returns false if the peer has used
-// its share of the memory. It never waits, because a response that waits holds memory, too.
-func (q *sendQueue) addResponse(h header, body []byte) bool {
+// addResponse adds a response, unless the queue is closed, and calls before just before that. It
+// returns false if there is no room.
+func (q *sendQueue) addResponse(h header, body []byte, before func()) bool {
+	size := frameSize(h, "", body)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
 		return true
 	}
-	if !q.reserveRoom(frameSize(h, "", body)) {
+	if !q.fitsResponse(size) || !q.reserveRoom(size) {
 		return false
 	}
+	before()
 	q.push(h, "", body)
 	return true
+}
+
+// hasRoomForResponse reports whether addResponse would add a body of n bytes.
+func (q *sendQueue) hasRoomForResponse(n int) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.fitsResponse(frameOverhead + n)
+}
+
+// fitsResponse reports whether the frame of a response has room. The caller holds mu.
+func (q *sendQueue) fitsResponse(size int) bool {
+	_, counted := q.nextBuffer(size)
+	return counted == 0 || q.memory.fitsResponse(int64(counted), q.reserved.Load() == 0)
 }
 
 // addControl adds a ping, a refusal or another short frame, also if the peer has used its share of
@@ -117,25 +133,33 @@ func frameSize(h header, name string, body []byte) int {
 	return frameOverhead + len(name) + len(h.metadata) + len(body)
 }
 
-// reserveRoom makes sure that the last buffer has room for a frame. It returns false if that needs
-// more memory than the peer may hold. The first small buffer of a queue is not counted, so a peer
+// nextBuffer returns the capacity of the buffer that a frame needs, or 0 if the last one has room,
+// and how much of it counts as memory. The first small buffer of a queue is not counted, so a peer
 // that reads gets its small frames whatever the others hold. The caller holds mu.
-func (q *sendQueue) reserveRoom(size int) bool {
+func (q *sendQueue) nextBuffer(size int) (capacity, counted int) {
 	n := len(q.buffers)
 	if n > 0 && len(q.buffers[n-1].bytes)+size <= cap(q.buffers[n-1].bytes) {
-		return true
+		return 0, 0
 	}
-	capacity := maxWrite // for many small frames
+	capacity = maxWrite // for many small frames
 	if size > maxSmall {
 		capacity = bufferCapacity(size)
 	}
-	switch {
-	case n == 0 && capacity <= maxWrite:
-		q.addBuffer(capacity, 0)
-	case q.memory.reserve(capacity):
-		q.addBuffer(capacity, capacity)
-	default:
+	if n == 0 && capacity <= maxWrite {
+		return capacity, 0
+	}
+	return capacity, capacity
+}
+
+// reserveRoom makes sure that the last buffer has room for a frame. It returns false if that needs
+// more memory than the peer may hold. The caller holds mu.
+func (q *sendQueue) reserveRoom(size int) bool {
+	capacity, counted := q.nextBuffer(size)
+	if counted > 0 && !q.memory.reserve(counted) {
 		return false
+	}
+	if capacity > 0 {
+		q.addBuffer(capacity, counted)
 	}
 	return true
 }
@@ -144,7 +168,7 @@ func (q *sendQueue) reserveRoom(size int) bool {
 func (q *sendQueue) addBuffer(capacity, reserved int) {
 	q.buffers = append(q.buffers, queuedBuffer{buffer: q.pool.get(capacity), reserved: reserved})
 	if reserved > 0 {
-		q.reserved.Add(int64(reserved))
+		q.countReserved(int64(reserved))
 	}
 }
 
@@ -152,8 +176,15 @@ func (q *sendQueue) addBuffer(capacity, reserved int) {
 func (q *sendQueue) freeBuffer(b queuedBuffer) {
 	q.pool.put(b.buffer)
 	if b.reserved > 0 {
-		q.reserved.Add(-int64(b.reserved))
+		q.countReserved(-int64(b.reserved))
 		q.memory.release(b.reserved)
+	}
+}
+
+func (q *sendQueue) countReserved(n int64) {
+	q.reserved.Add(n)
+	if q.forResponses {
+		q.memory.budget.responses.Add(n)
 	}
 }
 

@@ -16,11 +16,14 @@ type frameReader struct {
 	maxBody   int // larger bodies are discarded
 	pool      *bufferPool
 	memory    *memoryAccount
+	// waitForRoom, if set, gets a second chance to reserve the memory for a large body.
+	waitForRoom func(size int) bool
 
-	buffer     []byte // at least maxHeader long
-	start, end int    // the part of buffer that was read and not yet decoded
-	frame      incomingFrame
-	reserved   int // in memory, for the body of frame
+	buffer       []byte // at least maxHeader long
+	start, end   int    // the part of buffer that was read and not yet decoded
+	frame        incomingFrame
+	reserved     int  // in memory, for the body of frame
+	isDiscarding bool // the last large body has found no room
 }
 
 // An incomingFrame is a frame as a frameReader returns it.
@@ -76,7 +79,9 @@ func (r *frameReader) reserveFrame(n int) bool {
 	if capacity == smallestBuffer {
 		return true
 	}
-	if !r.memory.reserve(capacity) {
+	hasRoom := r.memory.reserve(capacity) || r.waitForRoom != nil && r.waitForRoom(capacity)
+	r.isDiscarding = !hasRoom
+	if !hasRoom {
 		return false
 	}
 	r.reserved = capacity

@@ -1,100 +1,133 @@
 package tcp
 
 import (
+	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/parley-go/parley/internal/service"
+	"github.com/parley-go/parley/internal/wait"
 )
 
 // The size of a response is unknown until its handler returns, and then it is too late to refuse
-// the request. So a node stops starting handlers well before a peer has used its share of the
-// memory, and drops a response only if the handlers that were running need more than the rest.
-// Requests wait for room and responses do not, because a response that waits holds memory, too.
+// the request. So a response without room waits in the goroutine of its handler, uncopied, and
+// further requests of the peer wait before their handlers start. Both wait only for peers to read,
+// and never for a handler, so handlers may call each other.
 
 const (
-	// readPatience is how long a request waits for room while its peer reads nothing.
-	readPatience = 250 * time.Millisecond
-	// maxWaiting is how many requests of one connection may wait for room. Each has a goroutine.
-	maxWaiting = 512
+	// waitingFactor times Config.MaxMemory is the size of the responses that may wait.
+	waitingFactor = 4
+	// backlogCheck is how often a request that waits looks whether the peer still reads.
+	backlogCheck = 250 * time.Millisecond
 )
 
-// A droppedResponse describes a response for which there was no room.
-type droppedResponse struct {
-	service string
-	size    int64
+// A backlog describes the responses that wait for room in the queue of one stream.
+type backlog struct {
+	bytes       atomic.Int64  // of these responses and their requests
+	lastDropped atomic.Int64  // the size of the last response that has waited in vain, or 0
+	turn        chan struct{} // 1 slot; taken by the response that has waited longest
+	written     chan struct{} // 1 slot; wakes that response
+	start       chan struct{} // 2 slots; each value starts the handler of one request that waits
+	watch       stallWatch
 }
 
-// answer runs the handler of a request, unless its caller has given up or has no room.
+func newBacklog() *backlog {
+	return &backlog{turn: make(chan struct{}, 1), written: make(chan struct{}, 1), start: make(chan struct{}, 2)}
+}
+
+// answer runs the handler of a request, unless its caller has given up or does not read.
+// Large responses hold up only the services that have had one.
 func (c *conn) answer(r *request) {
-	hasRoom := c.expectsRoom(r.name) || c.waitForRoom(r)
+	mayStart := !c.small.holdsUpRequests() || c.small.waitToStart(r)
+	if mayStart && c.large.holdsUpRequests() && c.hasHadLargeResponse(r.name) {
+		mayStart = c.large.waitToStart(r)
+	}
 	if r.ctx.ended() {
 		return
 	}
-	if !hasRoom {
+	if !mayStart {
 		r.release()
 		c.refuseOverflow(r.id, statusOverflow, c.describeRefusedRequest())
 		return
 	}
 	service.Answer(r.handlerContext(), &c.t.services, r.name, c.peer.name, r.body, r)
-	if r.dropped > 0 { // only now, so that no response is held while this waits for a lock
-		c.lastDropped.Store(&droppedResponse{service: string(r.name), size: int64(r.dropped)})
+	if r.dropped { // only now, so that no response is held while this waits for a lock
+		r.release()
 		c.refuseOverflow(r.id, statusResponseDropped, c.describeDroppedResponse())
 	}
 }
 
-// waitForRoom waits as long as the peer reads, and reports whether there is room then. Each written
-// buffer lets only one request pass, so that the handlers do not all start together.
-func (c *conn) waitForRoom(r *request) bool {
-	waiting := c.waiting.Add(1)
-	defer c.waiting.Add(-1)
-	if waiting > maxWaiting {
+// holdsUpRequests reports whether new handlers have to wait, because the backlog is high. The
+// streams for which responses wait share a threshold of a quarter of MaxMemory equally.
+func (s *stream) holdsUpRequests() bool {
+	budget := &s.conn.t.memory
+	own := s.backlog.bytes.Load()
+	isHigh := own > 0 && own*max(1, budget.backlogs.Load()) > budget.limit/4
+	return isHigh || s.wouldDropAgain()
+}
+
+// wouldDropAgain reports whether nothing has changed since a response has waited in vain.
+func (s *stream) wouldDropAgain() bool {
+	size := s.backlog.lastDropped.Load()
+	if size == 0 {
 		return false
 	}
-	backlog := c.large
-	if c.small.queue.reserved.Load() > c.large.queue.reserved.Load() {
-		backlog = c.small
+	if s.isStalled() && !s.queue.hasRoomForResponse(int(size)) {
+		return true
 	}
-	ticker := time.NewTicker(readPatience)
+	s.backlog.lastDropped.Store(0)
+	return false
+}
+
+// isStalled reports whether the peer has read nothing for Config.maxStall. If the peer has read
+// everything, the responses wait for room that other peers hold, so those have to read.
+func (s *stream) isStalled() bool {
+	p := progress{stream: s.writes.Load()}
+	if s.queue.size() == 0 {
+		p = progress{node: s.conn.t.memory.writes.Load()}
+	}
+	return s.backlog.watch.unchangedFor(p) >= s.conn.t.config.maxStall
+}
+
+// waitToStart waits as long as the peer reads, and reports whether the handler may start. It may
+// also start if the stream is idle at two checks in a row, because the running handlers may take
+// long, or wait for this one.
+func (s *stream) waitToStart(r *request) bool {
+	ticker := time.NewTicker(backlogCheck)
 	defer ticker.Stop()
-	written := backlog.writes.Load()
-	for {
+	for idleChecks := 0; !s.wouldDropAgain(); {
+		if idleChecks == 2 {
+			return true
+		}
 		select {
 		case <-r.ctx.Done():
 			return false
-		case <-c.bufferWritten:
-			if c.expectsRoom(r.name) {
+		case <-s.backlog.start:
+			if !s.holdsUpRequests() { // else the value is from before the backlog
 				return true
 			}
+			continue
 		case <-ticker.C:
-			before := written
-			written = backlog.writes.Load()
-			if written == before {
-				// The refusals of other requests make room, but not for a peer that does not read.
-				return backlog.queue.reserved.Load() == 0 && c.expectsRoom(r.name)
-			}
+		}
+		switch {
+		case s.backlog.bytes.Load() == 0 && s.queue.reserved.Load() == 0:
+			idleChecks++
+		case s.isStalled():
+			return false
+		default:
+			idleChecks = 0
 		}
 	}
+	return false
 }
 
-// expectsRoom reports whether a response of a service is likely to fit. It is not if as many
-// responses again as the peer has left unread would not fit, or if the last dropped response was
-// of this service and would be dropped again. Large responses hold up only the services that have
-// had one.
-func (c *conn) expectsRoom(service []byte) bool {
-	small := c.small.queue.reserved.Load()
-	unread := small + c.large.queue.reserved.Load() + c.replying.Load()
-	if unread > 0 && !c.peer.memory.fits(unread) && (small > 0 || c.hasHadLargeResponse(service)) {
-		return false
+// startRequests lets two waiting requests follow a response, if the backlog is low. The number of
+// handlers thus doubles until the peer is the bottleneck, and they do not all start together.
+func (s *stream) startRequests() {
+	if !s.holdsUpRequests() {
+		wait.Wake(s.backlog.start)
+		wait.Wake(s.backlog.start)
 	}
-	last := c.lastDropped.Load()
-	if last == nil {
-		return true
-	}
-	if c.peer.memory.fits(3 * last.size) { // the handler's bytes, and a buffer of up to twice their size
-		c.lastDropped.Store(nil)
-		return true
-	}
-	return last.service != string(service)
 }
 
 func (c *conn) hasHadLargeResponse(service []byte) bool {
@@ -111,31 +144,97 @@ func (c *conn) noteLargeResponse(service []byte) {
 	}
 }
 
-// queueResponse queues the response to a request, or drops it. It never waits for the peer.
-func (r *request) queueResponse(s status, response []byte) {
-	c, size := r.conn, len(response)
-	h := header{kind: kindResponse, id: r.id, status: s}
-	if size <= requestOverhead {
-		queued := c.small.queue.addResponse(h, response)
-		if !queued {
-			c.refuseOverflow(r.id, statusResponseDropped, c.describeDroppedResponse())
-		}
-		return
-	}
-	// Count the handler's bytes until they are copied. Else any number of handlers could wait for
-	// the lock of the queue, each with its response.
-	if !c.peer.memory.reserve(size) {
-		r.dropped = size
-		return
-	}
-	if size > maxSmall {
+// queueResponse queues the response to a request, and waits for room as long as the peer reads.
+// If it gives up, it sets r.dropped.
+func (r *request) queueResponse(status status, response []byte) {
+	c := r.conn
+	h := header{kind: kindResponse, id: r.id, status: status}
+	if len(response) > maxSmall {
 		c.noteLargeResponse(r.name)
 	}
-	c.replying.Add(int64(size))
-	queued := c.streamFor(size).queue.addResponse(h, response)
-	c.replying.Add(-int64(size))
-	c.peer.memory.release(size)
-	if !queued {
-		r.dropped = size
+	s := c.streamFor(len(response))
+	// The request stops counting before the caller can have the response and make its next call.
+	add := func() bool { return s.queue.addResponse(h, response, r.release) }
+	if len(response) <= requestOverhead && add() {
+		s.startRequests()
+		return
 	}
+	// Count the bytes before the first attempt. Else any number of handlers could wait for the
+	// lock of the queue, each with its response.
+	size := int64(len(response) + r.memory)
+	r.releaseBytes()
+	isAlone, mayWait := s.enterBacklog(size)
+	isNext := isAlone || mayWait && len(s.backlog.turn) == 0
+	queued := isNext && add()
+	switch {
+	case queued:
+	case mayWait:
+		queued = s.waitToQueue(r, len(response), add)
+	default:
+		r.dropped = true
+	}
+	s.leaveBacklog(size)
+	if queued {
+		s.startRequests()
+	}
+}
+
+// enterBacklog counts a response that may have to wait. One further MaxMemory is for the streams
+// with a short backlog, so that a peer that does not read cannot take all the room.
+func (s *stream) enterBacklog(size int64) (isAlone, mayWait bool) {
+	budget := &s.conn.t.memory
+	own := s.backlog.bytes.Add(size)
+	all := budget.waiting.Add(size)
+	free := waitingFactor*budget.limit - all
+	return own == size, free >= 0 || own <= free+budget.limit
+}
+
+func (s *stream) leaveBacklog(size int64) {
+	s.backlog.bytes.Add(-size)
+	s.conn.t.memory.waiting.Add(-size)
+}
+
+// waitToQueue calls add until that succeeds, the caller gives up, or the stream is stalled.
+func (s *stream) waitToQueue(r *request, size int, add func() bool) (queued bool) {
+	ctx := r.renewContext()
+	defer ctx.end(context.Canceled)
+	select {
+	case s.backlog.turn <- struct{}{}:
+		defer func() { <-s.backlog.turn }()
+	case <-ctx.Done():
+		return false
+	}
+	budget := &s.conn.t.memory
+	budget.backlogs.Add(1)
+	defer budget.backlogs.Add(-1)
+	ticker := time.NewTicker(roomCheck)
+	defer ticker.Stop()
+	for !add() {
+		if s.isStalled() {
+			s.backlog.lastDropped.Store(int64(size))
+			r.dropped = true
+			return false
+		}
+		var writtenToOthers chan struct{}
+		if s.queue.reserved.Load() == 0 {
+			writtenToOthers = budget.written
+		}
+		select {
+		case <-s.backlog.written:
+		case <-writtenToOthers:
+		case <-ticker.C:
+		case <-ctx.Done():
+			return false
+		}
+	}
+	return true
+}
+
+// renewContext replaces the context of a handler that has returned. The new one ends if the caller
+// gives up or the connection ends.
+func (r *request) renewContext() *requestContext {
+	r.conn.requests.mu.Lock()
+	defer r.conn.requests.mu.Unlock()
+	r.ctx = &requestContext{deadline: r.ctx.deadline}
+	return r.ctx
 }

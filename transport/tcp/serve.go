@@ -23,20 +23,22 @@ const (
 
 // A request is a request of a peer, from its arrival until its handler has returned.
 type request struct {
-	conn      *conn
-	id        uint64
-	ctx       *requestContext
-	metadata  transport.Metadata
-	name      []byte
-	body      []byte
-	buffer    []byte  // has name, and body if ownBuffer is nil
-	ownBuffer *buffer // nil or a buffer that has only the body
-	size      int     // of metadata and body, in bytes
-	memory    int     // what it counts in the memoryAccount
-	next      *request
-	counted   bool   // against the requestLimit and the memoryAccount
-	dropped   int    // the size of the response, if the peer had no room for it
-	refusal   []byte // names the limit that the request is over
+	conn         *conn
+	id           uint64
+	ctx          *requestContext
+	metadata     transport.Metadata
+	name         []byte
+	body         []byte
+	buffer       []byte  // has name, and body if ownBuffer is nil
+	ownBuffer    *buffer // nil or a buffer that has only the body
+	size         int     // of metadata and body, in bytes
+	memory       int     // what it counts in the memoryAccount
+	next         *request
+	hasRoom      bool   // the reader has reserved memory for the body, and is about to release it
+	counted      bool   // against the number of the requestLimit
+	bytesCounted bool   // against the bytes of the requestLimit, and the memoryAccount
+	dropped      bool   // the response has found no room
+	refusal      []byte // names the limit that the request is over
 }
 
 // newRequest copies a request out of the read buffer.
@@ -108,7 +110,6 @@ func (r *request) Reply(response []byte, err error) {
 	if r.ctx.end(context.Canceled) || r.conn.t.closed() {
 		return
 	}
-	r.release() // before the caller can have the response and make its next call
 	r.queueResponse(s, response)
 }
 
@@ -117,6 +118,14 @@ func (r *request) release() {
 	if r.counted {
 		r.counted = false
 		r.conn.requests.limit.count.Add(-1)
+	}
+	r.releaseBytes()
+}
+
+// releaseBytes is the part of release that concerns bytes.
+func (r *request) releaseBytes() {
+	if r.bytesCounted {
+		r.bytesCounted = false
 		r.conn.requests.limit.bytes.Add(-int64(r.size))
 		r.conn.peer.memory.release(r.memory)
 	}
@@ -142,10 +151,12 @@ func (r *request) admit() (refusal []byte) {
 		return fmt.Appendf(nil, "the node handles %d requests of this one, twice its MaxCalls", l.maxCount)
 	case l.bytes.Load()+int64(r.size) > l.maxBytes:
 		return fmt.Appendf(nil, "the node handles requests of this one that fill its MaxQueue (%d)", l.maxBytes)
+	case r.hasRoom:
+		memory.add(r.memory)
 	case !memory.reserve(r.memory):
 		return r.conn.describeRefusedRequest()
 	}
-	r.counted = true
+	r.counted, r.bytesCounted = true, true
 	l.count.Add(1)
 	l.bytes.Add(int64(r.size))
 	return nil

@@ -19,8 +19,9 @@ const maxWrite = 2 * smallestBuffer
 // A stream is one of the TCP connections that a conn uses. Frames can be queued before it
 // is connected.
 type stream struct {
-	conn  *conn
-	queue *sendQueue
+	conn    *conn
+	queue   *sendQueue
+	backlog *backlog
 
 	socket     *socket       // nil until connected; guarded by conn.mu, then constant
 	readerDone chan struct{} // closed when the reader has ended, once connected
@@ -32,8 +33,10 @@ type stream struct {
 }
 
 func newStream(c *conn) *stream {
+	queue := newSendQueue(c.t.config.MaxQueue, c.t.config.TLS == nil, &c.t.buffers, &c.peer.memory)
+	queue.forResponses = !c.dialled
 	return &stream{
-		conn: c, queue: newSendQueue(c.t.config.MaxQueue, c.t.config.TLS == nil, &c.t.buffers, &c.peer.memory),
+		conn: c, queue: queue, backlog: newBacklog(),
 		readerDone: make(chan struct{}), writerDone: make(chan struct{}),
 	}
 }
@@ -50,6 +53,7 @@ func (s *stream) Read(b []byte) (int, error) {
 // write runs on a goroutine of its own and writes what is queued.
 func (s *stream) write() {
 	defer close(s.writerDone)
+	budget := &s.conn.t.memory
 	for s.queue.wait() {
 		// Goroutines that are ready to run may queue frames, too. Let them, so that all
 		// frames go out in one write.
@@ -71,10 +75,16 @@ func (s *stream) write() {
 				s.conn.fail(fmt.Errorf("write: %w", readableError(err)))
 				return
 			}
+			if b.reserved > 0 {
+				budget.writes.Add(1)
+			}
 			rest = rest[n:]
 		}
 		s.queue.wrote(b)
-		wait.Wake(s.conn.bufferWritten)
+		wait.Wake(s.backlog.written)
+		if b.reserved > 0 {
+			wait.Wake(budget.written)
+		}
 	}
 }
 
