@@ -86,6 +86,17 @@ func Answer[Name string | []byte](
 	}
 }
 
+// AfterStop runs f on a goroutine of its own when the stop function of the current handler of
+// requests is called, or at once if the service has none. cancel undoes that, as the result of
+// context.AfterFunc does.
+func (t *Table) AfterStop(name string, f func()) (cancel func() bool) {
+	if entries := t.servers.entries.Load(); entries != nil && (*entries)[name] != nil {
+		return context.AfterFunc((*entries)[name].stopping, f)
+	}
+	go f()
+	return func() bool { return false }
+}
+
 // A Replier takes the result of one request; see Answer.
 type Replier interface {
 	// Reply takes the response and the error of the handler.
@@ -103,8 +114,9 @@ type registry[Handler any] struct {
 
 // An entry is one registration of a handler.
 type entry[Handler any] struct {
-	handler Handler
-	running gate // open until stop; every call of handler runs inside it
+	handler  Handler
+	running  gate            // open until stop; every call of handler runs inside it
+	stopping context.Context // ends when stop is called
 }
 
 // enter returns the entry of name, or nil if there is none. The caller runs the handler and
@@ -133,7 +145,8 @@ func (e *entry[Handler]) leave(t *Table) {
 }
 
 func (r *registry[Handler]) add(name string, h Handler) (stop func()) {
-	e := &entry[Handler]{handler: h}
+	stopping, beginStop := context.WithCancel(context.Background())
+	e := &entry[Handler]{handler: h, stopping: stopping}
 	r.change(func(entries map[string]*entry[Handler]) { entries[name] = e })
 	return func() {
 		r.change(func(entries map[string]*entry[Handler]) {
@@ -141,6 +154,7 @@ func (r *registry[Handler]) add(name string, h Handler) (stop func()) {
 				delete(entries, name)
 			}
 		})
+		beginStop()
 		e.running.close()
 	}
 }

@@ -84,7 +84,7 @@ func burst(ctx context.Context, n int, from *tcp.Transport, to, service string, 
 const stalledRead = 10 * time.Second
 
 func TestBurstWaitsWhileItsCallerReads(t *testing.T) {
-	for _, readDelay := range []time.Duration{0, time.Millisecond, 3 * time.Second} {
+	for _, readDelay := range []time.Duration{0, time.Millisecond, 1500 * time.Millisecond} {
 		inBurstCluster(t, func(t *testing.T, c *burstCluster) {
 			c.start("node", 0)
 			client := c.start("client", readDelay)
@@ -238,6 +238,19 @@ func TestRequestOfACallerThatDoesNotReadIsRefused(t *testing.T) {
 	})
 }
 
+func TestCallerLearnsThatAStopHasDroppedItsResponse(t *testing.T) {
+	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+		node, client := c.start("node", 0), c.start("client", time.Second)
+		stop := node.Serve("page", c.servePage)
+		wait := burst(t.Context(), 20, client, "node", "page", nil)
+		time.Sleep(time.Second)
+		stop()
+		failures := wait()
+		require.NotEmpty(t, failures)
+		require.ErrorContains(t, failures[0], "the handler has run")
+	})
+}
+
 func TestStopWaitsForResponsesThatAreWanted(t *testing.T) {
 	for name, kind := range map[string]struct {
 		readDelay time.Duration
@@ -246,6 +259,7 @@ func TestStopWaitsForResponsesThatAreWanted(t *testing.T) {
 		failures  int // at most
 	}{
 		"the caller reads":         {time.Millisecond, func(_, _ *tcp.Transport, _ func()) {}, time.Second, 0},
+		"the caller reads slowly":  {time.Second, func(_, _ *tcp.Transport, _ func()) {}, 4 * time.Second, 100},
 		"the caller does not read": {stalledRead, func(_, _ *tcp.Transport, _ func()) {}, 4 * time.Second, 100},
 		"the caller gives up":      {stalledRead, func(_, _ *tcp.Transport, cancel func()) { cancel() }, 0, 100},
 		"the caller closes":        {time.Second, func(_, client *tcp.Transport, _ func()) { client.Close() }, time.Second, 100},

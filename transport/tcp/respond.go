@@ -2,6 +2,7 @@ package tcp
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,9 @@ const (
 	// backlogCheck is how often a request that waits looks whether the peer still reads.
 	backlogCheck = 250 * time.Millisecond
 )
+
+// errStopped ends the wait of a response whose service is being stopped.
+var errStopped = errors.New("service was stopped")
 
 // A backlog describes the responses that wait for room in the queue of one stream.
 type backlog struct {
@@ -194,17 +198,30 @@ func (s *stream) leaveBacklog(size int64) {
 	s.conn.t.memory.waiting.Add(-size)
 }
 
-// waitToQueue calls add until that succeeds, the caller gives up, or the stream is stalled.
+// waitToQueue calls add until that succeeds, the caller gives up, or the stream is stalled. It
+// delays the stop of the service by at most Config.maxStall.
 func (s *stream) waitToQueue(r *request, size int, add func() bool) (queued bool) {
+	t := s.conn.t
 	ctx := r.renewContext()
-	defer ctx.end(context.Canceled)
+	cancel := t.services.AfterStop(string(r.name), func() {
+		if wait.Slept(ctx, t.config.maxStall) {
+			ctx.end(errStopped)
+		}
+	})
+	defer func() {
+		cancel()
+		ctx.end(context.Canceled)
+		if !queued && context.Cause(ctx) == errStopped {
+			r.dropped = true
+		}
+	}()
 	select {
 	case s.backlog.turn <- struct{}{}:
 		defer func() { <-s.backlog.turn }()
 	case <-ctx.Done():
 		return false
 	}
-	budget := &s.conn.t.memory
+	budget := &t.memory
 	budget.backlogs.Add(1)
 	defer budget.backlogs.Add(-1)
 	ticker := time.NewTicker(roomCheck)

@@ -170,16 +170,23 @@ func (b *callBurst) abandonCalls(from, to transport.Transport) {
 	}
 }
 
-// probe calls a service again and again until stop is called. It measures the longest call.
+// probe calls a service again and again until stop is called. It measures the longest time until
+// a call succeeds.
 func (b *callBurst) probe(what string, from, to transport.Transport, service string) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var done sync.WaitGroup
 	done.Go(func() {
-		for rest(ctx, 50*time.Millisecond) {
-			began := time.Now()
+		var began time.Time
+		for rest(ctx, 200*time.Millisecond) {
+			if began.IsZero() {
+				began = time.Now()
+			}
 			_, err := from.Call(context.Background(), to.Local(), service, nil)
 			b.count(what+"_failed", err != nil)
 			b.peak(what+"_ms", ms(time.Since(began)))
+			if err == nil {
+				began = time.Time{}
+			}
 		}
 	})
 	return func() {

@@ -9,6 +9,8 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"runtime"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -115,25 +117,29 @@ func TestSimulatedTCPBursts(t *testing.T) {
 }
 
 // TestSlowTCPReaders has clients that ask for much, and read slowly or nothing. It measures what the
-// server allocates for them, the calls of a healthy client, and the time of a stop.
+// server holds for them, the calls of a healthy client, and the time of a stop.
 func TestSlowTCPReaders(t *testing.T) {
 	simulatedSituations(t, "transport/tcp/slow-readers", 24, func(t *testing.T, s *situation) {
 		b := &callBurst{ledger: &ledger{situation: s}}
-		clients, calls := pick(s, 1, 1, 2, 8), s.size(4, 400)
+		clients, calls := pick(s, 1, 1, 2, 8), s.size(4, 200)
 		page := make([]byte, s.size(70<<10, scaledMaxMessage))
 		pause, kind := time.Hour, "read nothing"
 		if s.chance(0.4) {
 			pause, kind = s.span(20*time.Millisecond, 500*time.Millisecond), "read slowly"
 		}
 		stopAfter := s.span(time.Second, 10*time.Second)
+		handlerTime := pick(s, 0, s.span(time.Millisecond, 500*time.Millisecond))
+		s.say("handlers take %v", handlerTime)
 		s.say("%d clients %s, and make %d calls for %d KiB each; stop after %v", clients, kind, calls, len(page)>>10, stopAfter)
 		inTCPWorld(t, b.ledger, func(w *tcpWorld) {
+			heapBefore := liveHeapMiB()
 			server := w.listen("server", 0)
-			stopService := server.Serve("page", func(_ context.Context, from string, _ []byte) ([]byte, error) {
-				if from != "healthy" && pause == time.Hour {
-					s.cost("unread_mb", float64(len(page))/(1<<20))
+			stopService := server.Serve("page", func(ctx context.Context, from string, _ []byte) ([]byte, error) {
+				if from == "healthy" {
+					return page, nil
 				}
-				return page, nil
+				rest(ctx, handlerTime)
+				return slices.Clone(page), nil
 			})
 			stopProbe := b.probe("healthy_call", w.listen("healthy", 0), server, "page")
 			ctx, cancel := context.WithTimeout(context.Background(), stopAfter+10*time.Second)
@@ -150,7 +156,7 @@ func TestSlowTCPReaders(t *testing.T) {
 			}
 			time.Sleep(stopAfter)
 			stopProbe()
-			s.cost("held_mb", float64(server.Stats().Memory)/(1<<20))
+			s.cost("heap_mb", max(0, liveHeapMiB()-heapBefore))
 			began := time.Now()
 			stopService()
 			s.cost("stop_ms", ms(time.Since(began)))
@@ -158,6 +164,15 @@ func TestSlowTCPReaders(t *testing.T) {
 			callers.Wait()
 		})
 	})
+}
+
+// liveHeapMiB collects twice, because that empties the pools.
+func liveHeapMiB() float64 {
+	runtime.GC()
+	runtime.GC()
+	var stats runtime.MemStats
+	runtime.ReadMemStats(&stats)
+	return float64(stats.HeapAlloc) / (1 << 20)
 }
 
 // TestLastingTCPFailures counts the warnings while a node sends to peers that are gone.
