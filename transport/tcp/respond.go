@@ -189,7 +189,8 @@ func (s *stream) enterBacklog(size int64) (isAlone, mayWait bool) {
 	budget := &s.conn.t.memory
 	own := s.backlog.bytes.Add(size)
 	all := budget.waiting.Add(size)
-	free := waitingFactor*budget.limit - all
+	limit := waitingFactor*budget.limit + budget.limit/8 // the eighth is for the overhead of the requests
+	free := limit - all
 	return own == size, free >= 0 || own <= free+budget.limit
 }
 

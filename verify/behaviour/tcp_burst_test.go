@@ -143,6 +143,9 @@ func TestMemBursts(t *testing.T) {
 			return
 		}
 		s.say("a burst of large requests: %d calls with %d KiB", b.calls, len(b.request)>>10)
+		if b.calls*len(b.request) > 256<<20 {
+			s.say("more than 256 MiB")
+		}
 		s.say("handlers take %v; handlers call back %v", handlerTime, b.callsBack)
 		b.serve(peer, nil)
 		b.serve(hub, func(ctx context.Context) { rest(ctx, handlerTime) })
