@@ -8,15 +8,18 @@ import (
 	"net/netip"
 	"net/url"
 	"strings"
+
+	"github.com/parley-go/parley/internal/configtext"
 )
 
 // Token returns a function for Config.Authorize that accepts the header "Authorization: Bearer SECRET".
 // The command parley sends that header, and the page asks for the secret. Choose a long random one,
-// such as that of [crypto/rand.Text]. White space around it is ignored, so the contents of a file will do.
+// such as that of [crypto/rand.Text]. White space around it is ignored, so the contents of a file will do,
+// also in UTF-16 with a byte order mark.
 //
 // If the secret is empty, Token returns nil, and the handler is read-only.
 func Token(secret string) func(r *http.Request) (user string, err error) {
-	secret = strings.TrimSpace(strings.TrimPrefix(secret, "\ufeff"))
+	secret = strings.TrimSpace(configtext.Decode([]byte(secret)))
 	if secret == "" {
 		return nil
 	}
