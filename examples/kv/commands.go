@@ -100,12 +100,13 @@ func (c *commands) table() map[string]command {
 		}},
 
 		// commands_connection.go
-		"ping":   {minArgs: 0, maxArgs: 1, run: c.ping},
-		"echo":   {minArgs: 1, maxArgs: 1, run: c.echo},
-		"hello":  {minArgs: 0, maxArgs: unlimited, run: c.hello},
-		"select": {minArgs: 1, maxArgs: 1, run: c.selectDatabase},
-		"info":   {minArgs: 0, maxArgs: unlimited, run: c.showInfo},
-		"quit":   {minArgs: 0, maxArgs: unlimited, run: c.quit, notQueued: true},
+		"ping":     {minArgs: 0, maxArgs: 1, run: c.ping},
+		"echo":     {minArgs: 1, maxArgs: 1, run: c.echo},
+		"hello":    {minArgs: 0, maxArgs: unlimited, run: c.hello},
+		"select":   {minArgs: 1, maxArgs: 1, run: c.selectDatabase},
+		"info":     {minArgs: 0, maxArgs: unlimited, run: c.showInfo},
+		"quit":     {minArgs: 0, maxArgs: unlimited, run: c.quit, notQueued: true},
+		"readonly": {run: c.readOnly},
 		"client": {minArgs: 1, maxArgs: unlimited, subcommands: map[string]command{
 			"id":       {run: c.clientID},
 			"getname":  {run: c.clientGetName},

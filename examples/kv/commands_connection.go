@@ -85,6 +85,12 @@ func (c *commands) selectDatabase(r *request) error {
 	return nil
 }
 
+// readOnly changes nothing, because every server answers reads. valkey-cli --bigkeys sends it.
+func (c *commands) readOnly(r *request) error {
+	r.replyOK()
+	return nil
+}
+
 func (c *commands) showInfo(r *request) error {
 	section := ""
 	if len(r.args) > 0 {
@@ -146,10 +152,10 @@ func (c *commands) clientSetInfo(r *request) error {
 	return nil
 }
 
-// configGet replies with the settings that match a pattern. redis-benchmark asks for these
-// two. There is no CONFIG SET.
+// configGet replies with the settings that match a pattern. redis-benchmark and redis-cli
+// ask for these. There is no CONFIG SET.
 func (c *commands) configGet(r *request) error {
-	settings := map[string]string{"appendonly": "no", "save": ""}
+	settings := map[string]string{"appendonly": "no", "databases": "1", "save": ""}
 	var matching []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		if slices.ContainsFunc(r.args, func(pattern []byte) bool {

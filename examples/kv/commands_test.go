@@ -164,7 +164,7 @@ func TestConnectionCommands(t *testing.T) {
 	require.Equal(t, ":7\r\n", execute(t, c, "CLIENT", "ID"))
 	require.Equal(t, "$-1\r\n", execute(t, c, "CLIENT", "GETNAME"))
 	require.Equal(t, "$12\r\nsection cpus\r\n", execute(t, c, "INFO", "CPUs"))
-	require.Equal(t, "*4\r\n$10\r\nappendonly\r\n$2\r\nno\r\n$4\r\nsave\r\n$0\r\n\r\n", execute(t, c, "CONFIG", "GET", "*"))
+	require.Equal(t, "*6\r\n$10\r\nappendonly\r\n$2\r\nno\r\n$9\r\ndatabases\r\n$1\r\n1\r\n$4\r\nsave\r\n$0\r\n\r\n", execute(t, c, "CONFIG", "GET", "*"))
 	require.Equal(t, "*2\r\n$4\r\nsave\r\n$0\r\n\r\n", execute(t, c, "CONFIG", "GET", "sav?", "save", "[", "nosuch"))
 	require.Regexp(t, `^:[0-9]+\r\n$`, execute(t, c, "COMMAND", "COUNT"))
 

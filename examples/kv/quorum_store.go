@@ -163,12 +163,20 @@ func (s *quorumStore) get(ctx context.Context, key []byte, read quorum.Read) (*i
 	return it, nil
 }
 
+// An unreadableError means that a key has a record, but that this server cannot read its value.
+type unreadableError struct{ error }
+
+func (e unreadableError) Unwrap() error { return e.error }
+
 // getStored also returns an expired item, if the store does not know its time of expiry.
 func (s *quorumStore) getStored(ctx context.Context, key []byte, read quorum.Read) (*item, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
 	value, err := s.store.Get(ctx, string(key), read)
+	if errors.Is(err, quorum.ErrCorrupt) {
+		return nil, unreadableError{noQuorum(err)}
+	}
 	if err != nil {
 		return nil, noQuorum(err)
 	}
@@ -178,7 +186,7 @@ func (s *quorumStore) getStored(ctx context.Context, key []byte, read quorum.Rea
 	}
 	var it item
 	if err := cbor.Unmarshal(data, &it); err != nil {
-		return nil, fmt.Errorf("the value needs a newer kv: %w", err)
+		return nil, unreadableError{fmt.Errorf("the value needs a newer kv: %w", err)}
 	}
 	return &it, nil
 }
@@ -210,17 +218,22 @@ func (s *quorumStore) update(ctx context.Context, u update) (done bool, err erro
 	case u.Operation == opSet && u.Condition == always:
 		return true, s.put(ctx, string(u.Key), item{Value: u.Value, Expires: u.Expires})
 	case u.Operation == opDelete:
-		// DEL replies with the number of keys that existed. If two clients delete a key at
-		// the same time, it can count for both.
-		old, err := s.getStored(ctx, u.Key, quorum.Read{Session: s.session})
-		if err != nil || old == nil {
-			return false, err
-		}
-		_, err = s.store.Delete(ctx, string(u.Key), quorum.Version{}, quorum.Write{Session: s.session})
-		return !old.expired(s.Now()), noQuorum(err)
+		return s.delete(ctx, u.Key)
 	default:
 		return false, errNeedsRaft
 	}
+}
+
+// delete reads the key first, because DEL replies with the number of keys that existed. A key that
+// cannot be read counts. If two clients delete a key at the same time, it can count for both.
+func (s *quorumStore) delete(ctx context.Context, key []byte) (existed bool, err error) {
+	old, err := s.getStored(ctx, key, quorum.Read{Session: s.session})
+	_, isUnreadable := errors.AsType[unreadableError](err)
+	if old == nil && !isUnreadable {
+		return false, err
+	}
+	_, err = s.store.Delete(ctx, string(key), quorum.Version{}, quorum.Write{Session: s.session})
+	return isUnreadable || !old.expired(s.Now()), noQuorum(err)
 }
 
 // put lets the store free the space of an item that expires, unless a member runs release 2.

@@ -3,9 +3,16 @@ package main
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/quorum"
+	"github.com/parley-go/parley/ring"
+	"github.com/parley-go/parley/transport/mem"
 )
 
 func TestQuorumRepliesAreThoseOfRedis(t *testing.T) {
@@ -94,6 +101,80 @@ func TestQuorumDataSurvivesTheLossOfEveryNode(t *testing.T) {
 	for i := range 200 {
 		require.Equal(t, fmt.Sprintf("$3\r\n%03d\r\n", i), c.execute(t.Context(), c.names[i%3], "GET", fmt.Sprint("key ", i)))
 	}
+}
+
+// A damagedStorage cannot read its records until the next write, once isDamaged is set.
+type damagedStorage struct {
+	quorum.Storage
+	isDamaged atomic.Bool
+}
+
+func (s *damagedStorage) Get(key string) (quorum.Record, error) {
+	if s.isDamaged.Load() {
+		return quorum.Record{}, quorum.ErrCorrupt
+	}
+	return s.Storage.Get(key)
+}
+
+func (s *damagedStorage) Put(key string, r quorum.Record) error {
+	s.isDamaged.Store(false)
+	return s.Storage.Put(key, r)
+}
+
+// startDamageableStores starts the stores of some nodes, and waits until they are ready.
+func startDamageableStores(t *testing.T, names []string) (stores []*quorumStore, storages []*damagedStorage) {
+	t.Helper()
+	network := mem.NewNetwork()
+	members, err := ring.New(ring.Config{}, ringNodes(names)...)
+	require.NoError(t, err)
+	for _, name := range names {
+		transport, err := network.Join(name)
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, transport.Close()) })
+		storage := &damagedStorage{Storage: quorum.NewMemory()}
+		store, err := quorum.Start(quorum.Config{Transport: transport, Ring: members, Storage: storage, N: min(3, len(names))})
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, store.Close()) })
+		stores = append(stores, &quorumStore{store: store, cursors: &cursors{}})
+		storages = append(storages, storage)
+	}
+	for _, s := range stores {
+		require.NoError(t, s.waitReady(t.Context()))
+	}
+	return stores, storages
+}
+
+// Of four nodes, one is no owner of the key.
+func TestDELRemovesAKeyWithoutAGoodCopy(t *testing.T) {
+	for _, names := range [][]string{{"a"}, {"a", "b", "c", "d"}} {
+		synctest.Test(t, func(t *testing.T) {
+			stores, storages := startDamageableStores(t, names)
+			for _, store := range stores {
+				execute := func(words ...string) string {
+					return executeAs(t.Context(), newCommands(store, nil), &client{ctx: t.Context()}, words...)
+				}
+				require.Equal(t, "+OK\r\n", execute("SET", "k", "1"))
+				synctest.Wait()
+				for _, storage := range storages {
+					storage.isDamaged.Store(true)
+				}
+				require.Regexp(t, "^-NOQUORUM .*damaged", execute("GET", "k"))
+				time.Sleep(time.Minute) // the owners find out that none of them has a good copy
+				require.Equal(t, ":1\r\n", execute("DEL", "k"))
+				require.Equal(t, "$-1\r\n", execute("GET", "k"))
+				require.Equal(t, ":0\r\n", execute("DBSIZE"))
+			}
+		})
+	}
+}
+
+func TestDELRemovesAValueThatItCannotDecode(t *testing.T) {
+	c := startQuorumCluster(t, "a")
+	_, err := c.nodes["a"].store.(*quorumStore).store.Put(t.Context(), "k", []byte{0xff}, quorum.Version{})
+	require.NoError(t, err)
+	require.Contains(t, c.execute(t.Context(), "a", "GET", "k"), "-ERR the value needs a newer kv")
+	require.Equal(t, ":1\r\n", c.execute(t.Context(), "a", "DEL", "k"))
+	require.Equal(t, "$-1\r\n", c.execute(t.Context(), "a", "GET", "k"))
 }
 
 func TestInfo(t *testing.T) {
