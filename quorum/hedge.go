@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/quorum/internal/placement"
@@ -12,6 +13,7 @@ import (
 // these fail, differ or are late. The goal is the same, so the choice affects no guarantee.
 func (r *round) runHedged(ctx context.Context, goal goal) *QuorumError {
 	ranking, began := r.node.ranking, time.Now()
+	var late []string
 	if chosen, best := r.chooseOwners(goal); chosen != 0 {
 		r.sendForDigests(chosen &^ best)
 		r.send(chosen)
@@ -19,17 +21,40 @@ func (r *round) runHedged(ctx context.Context, goal goal) *QuorumError {
 			ranking.noteDuration(time.Since(began))
 			return nil
 		}
+		if ctx.Err() == nil {
+			late = r.Names(chosen &^ r.usefulOwners())
+		}
 	}
+	hedged := time.Now()
 	if r.node.state.load().View() != r.view {
 		r.restartInCurrentView()
 	}
 	r.replaceDigests()
-	if err := r.runWith(ctx, goal, r.unasked()); err != nil {
+	err := r.runWith(ctx, goal, r.unasked())
+	counted := r.Names(r.countedOwners(r.view.ReadSide()))
+	late = slices.DeleteFunc(late, func(name string) bool { return slices.Contains(counted, name) })
+	ranking.noteLate(late) // also after an error, or reads with short deadlines would never learn it
+	if err != nil {
 		return err
+	}
+	if len(late) > 0 {
+		began = hedged // the wait for an owner that was not needed must not lengthen the next wait
 	}
 	ranking.noteDuration(time.Since(began))
 	ranking.noteRace(r.tally)
 	return nil
+}
+
+// usefulOwners returns the owners whose answers count, or would count if their digests matched.
+func (r *round) usefulOwners() placement.OwnerSet {
+	side := r.view.ReadSide()
+	useful := r.countedOwners(side)
+	for _, d := range r.digests {
+		if d.ack.recovered[side] {
+			useful |= 1 << d.owner
+		}
+	}
+	return useful
 }
 
 // chooseOwners returns no owners while some of them are likely not to count.
@@ -92,12 +117,12 @@ func (r *round) matchDigests() {
 	}
 }
 
-// replaceDigests asks the owners whose digests match no record for their records.
+// replaceDigests asks the owners whose digests match no record for their records. Until an owner
+// answers, its digest can still match the record of another one.
 func (r *round) replaceDigests() {
 	for _, d := range r.digests {
 		r.send(1 << d.owner)
 	}
-	r.digests = nil
 }
 
 // unasked returns the owners that have no answer, no error and no call in progress.

@@ -15,17 +15,20 @@ const (
 	minHedgeDelay = 2500 * time.Microsecond // is added to three times the usual duration of a round
 )
 
+// lostRace is the penalty of an owner that was only slower than others. It may well be healthy, so it
+// stays ahead of every owner that was late.
+const lostRace = 1
+
 // A ranking says which owners a read asks first, and how long it waits for them. It prefers the
 // same peers for a long time, so that their requests share calls. An owner that fails or is late
-// moves to the end. Now and then a read asks all owners, so that the nearest ones move to the front
-// again. A ranking is safe for concurrent use.
+// moves back, further each time. Now and then a read asks all owners, so that the nearest ones move
+// to the front again. A ranking is safe for concurrent use.
 type ranking struct {
 	self     string
 	maxDelay time.Duration // leaves a round time for a second call before its timeout
 
 	mu       sync.Mutex
-	lateAt   map[string]uint64 // by owner: the value of lates when it was last late; guarded by mu
-	lates    uint64            // guarded by mu
+	penalty  map[string]uint64 // by owner: 0, lostRace, or more if it was late; guarded by mu
 	usual    time.Duration     // moving average of the rounds; guarded by mu
 	nextRace time.Time         // guarded by mu
 }
@@ -59,7 +62,7 @@ func (k *ranking) appendSorted(owners []int, g *placement.Group) []int {
 	for i := range g.Owners {
 		owners = append(owners, (first+i)%len(g.Owners))
 	}
-	slices.SortStableFunc(owners, func(i, j int) int { return cmp.Compare(k.lateAt[g.Owners[i]], k.lateAt[g.Owners[j]]) })
+	slices.SortStableFunc(owners, func(i, j int) int { return cmp.Compare(k.penalty[g.Owners[i]], k.penalty[g.Owners[j]]) })
 	return owners
 }
 
@@ -82,17 +85,25 @@ func (k *ranking) noteDuration(d time.Duration) {
 	k.usual += (d - k.usual) / 8
 }
 
+// noteLate is told about the chosen owners that have failed, or have not counted in time.
+func (k *ranking) noteLate(owners []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for _, name := range owners {
+		k.penalty[name] = max(k.penalty[name], lostRace) + 1
+	}
+}
+
 // noteRace is told about a round that has reached its goal after it asked all owners.
 func (k *ranking) noteRace(t *tally) {
 	counted := t.countedOwners(t.view.ReadSide())
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	k.lates++
 	for i, name := range t.Owners {
 		if counted.Has(i) {
-			delete(k.lateAt, name)
+			delete(k.penalty, name)
 		} else {
-			k.lateAt[name] = k.lates
+			k.penalty[name] = max(k.penalty[name], lostRace)
 		}
 	}
 }
@@ -101,5 +112,5 @@ func (k *ranking) noteRace(t *tally) {
 func (k *ranking) forget(peer string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	delete(k.lateAt, peer)
+	delete(k.penalty, peer)
 }

@@ -27,8 +27,10 @@ func TestQuorumLatency(t *testing.T) {
 		(*latencyCluster).drawCutLink,
 		(*latencyCluster).drawTwoSites,
 		(*latencyCluster).drawSlowerLinks,
+		(*latencyCluster).drawShortDeadlines,
+		(*latencyCluster).drawSlowCallsAndHangingMember,
 	}
-	realSituations(t, "quorum/latency", 6*len(conditions), func(t *testing.T, s *situation) {
+	realSituations(t, "quorum/latency", 10*len(conditions), func(t *testing.T, s *situation) {
 		c := drawLatencyCluster(s)
 		conditions[s.Seed%len(conditions)](c)
 		sim.Run(t, sim.Config{Seed: s.Inner, Faults: linkOf(c.roundTrip), Limit: time.Hour}, c.run)
@@ -44,6 +46,7 @@ type latencyCluster struct {
 	copies    int    // Config.N
 	roundTrip time.Duration
 	pause     time.Duration      // between two calls
+	deadline  time.Duration      // of a Get; a Put has twice as long
 	begin     func(w *sim.World) // starts the condition, when the keys are written
 	end       func(w *sim.World) // lets the nodes close
 	intercept transport.Interceptor
@@ -51,7 +54,7 @@ type latencyCluster struct {
 }
 
 func drawLatencyCluster(s *situation) *latencyCluster {
-	c := &latencyCluster{situation: s, copies: 3, begin: func(*sim.World) {}, end: func(*sim.World) {}}
+	c := &latencyCluster{situation: s, copies: 3, deadline: time.Minute, begin: func(*sim.World) {}, end: func(*sim.World) {}}
 	for i := range pick(s, 3, 3, 4, 5, 6, 7, 9) {
 		c.members = append(c.members, fmt.Sprint("n", i))
 	}
@@ -144,6 +147,19 @@ func (c *latencyCluster) drawSlowCalls() {
 	}
 }
 
+func (c *latencyCluster) drawSlowCallsAndHangingMember() {
+	c.drawSlowCalls()
+	c.drawHangingMember()
+}
+
+func (c *latencyCluster) drawShortDeadlines() {
+	c.deadline = c.roundTrip * time.Duration(c.size(12, 30)) / 10
+	c.say("reads have a short deadline of %v", c.deadline)
+	if c.chance(0.5) {
+		c.drawHangingMember()
+	}
+}
+
 // A readCounter is a storage that counts the records that are read from it.
 type readCounter struct {
 	*quorum.Memory
@@ -179,11 +195,15 @@ func (c *latencyCluster) run(w *sim.World) {
 	const keys, gets, puts = 50, 600, 200
 	stores := c.start(w)
 	get := func(i int) error {
-		_, err := stores[0].Get(w.T().Context(), keyName(i%keys))
+		ctx, cancel := context.WithTimeout(w.T().Context(), c.deadline)
+		defer cancel()
+		_, err := stores[0].Get(ctx, keyName(i%keys))
 		return err
 	}
 	put := func(i int) error {
-		_, err := stores[0].Put(w.T().Context(), keyName(i%keys), []byte("value"), quorum.Version{})
+		ctx, cancel := context.WithTimeout(w.T().Context(), 2*c.deadline)
+		defer cancel()
+		_, err := stores[0].Put(ctx, keyName(i%keys), []byte("value"), quorum.Version{})
 		return err
 	}
 	c.repeat(keys, put)
