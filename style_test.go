@@ -119,7 +119,9 @@ func undocumentedFields(list *ast.FieldList) (names []string) {
 func TestTestsDoNotSleep(t *testing.T) {
 	for _, root := range []string{".", "examples", "verify"} {
 		for _, f := range sources(t, root) {
-			if !f.test {
+			// The situations of the comparison assert nothing, and go test skips them. They sleep for
+			// the length of a fault, in the virtual time that another file starts, or on real sockets.
+			if !f.test || filepath.Dir(f.path) == "verify/behaviour" {
 				continue
 			}
 			ast.Inspect(f.syntax, func(n ast.Node) bool {
