@@ -171,7 +171,7 @@ const staleFactor = 20
 // the whole service is down, and an ejection would only lead to panic mode. For the last available
 // backend, that mode is the alternative, because the ejected ones may have recovered.
 func (b *Balancer) hasAlternativeTo(be *backend) bool {
-	if len(b.current.Load().backups) > 0 {
+	if len(b.current.Load().backups) > 0 || b.prefersSomeBackends() {
 		return true
 	}
 	isLast := be.state() == Available
@@ -186,6 +186,16 @@ func (b *Balancer) hasAlternativeTo(be *backend) bool {
 		isLast = false
 	}
 	return isLast
+}
+
+// prefersSomeBackends reports whether the backends differ in priority, or only some are in this client's
+// zone. An outage ejects the preferred ones first. Without panic mode, the others would then keep all
+// calls after the outage.
+func (b *Balancer) prefersSomeBackends() bool {
+	first := b.order[0]
+	return slices.ContainsFunc(b.order, func(be *backend) bool {
+		return be.priority() != first.priority() || b.isLocal(be) != b.isLocal(first)
+	})
 }
 
 // backupsCanReplace reports whether all backends with the priority of be are failing, and backups

@@ -159,9 +159,9 @@ func (b *Balancer) enoughAvailable(backends []*backend) bool {
 // both in the order in which the client uses them. If the client has no zone, or if its zone
 // has fewer than Config.ZoneMinimum backends, all are remote.
 func (b *Balancer) splitByZone(backends []*backend) (local, remote []*backend) {
-	if b.config.Zone != "" && !b.policy.hashes() {
+	if b.prefersZone() {
 		for _, be := range backends {
-			if configtext.Trim(be.config.Load().Zone) == b.config.Zone {
+			if b.isLocal(be) {
 				local = append(local, be)
 			} else {
 				remote = append(remote, be)
@@ -172,6 +172,14 @@ func (b *Balancer) splitByZone(backends []*backend) (local, remote []*backend) {
 		local, remote = nil, backends
 	}
 	return b.subsetOrder(local), b.subsetOrder(remote)
+}
+
+// prefersZone reports whether the backends of this client's zone come first.
+func (b *Balancer) prefersZone() bool { return b.config.Zone != "" && !b.policy.hashes() }
+
+// isLocal reports whether a backend is in the zone that this client prefers.
+func (b *Balancer) isLocal(be *backend) bool {
+	return b.prefersZone() && configtext.Trim(be.config.Load().Zone) == b.config.Zone
 }
 
 // subsetOrder returns the backends in the order in which this client adds them to its

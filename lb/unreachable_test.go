@@ -318,6 +318,31 @@ func TestServiceThatIsDownIsRarelyEjectedBeyondMaxShare(t *testing.T) {
 	require.Less(t, b.Stats().Ejections, uint64(30))
 }
 
+func TestPreferredBackendsGetCallsRightAfterAnOutage(t *testing.T) {
+	for name, tt := range map[string]struct {
+		zone           string
+		priority, want int
+	}{
+		"other zone": {zone: "far", want: 60},
+		"backup":     {zone: "near", priority: 1, want: 20}, // panic mode uses all priorities
+	} {
+		t.Run(name, func(t *testing.T) {
+			all := backends(6)
+			all[0].Zone, all[1].Zone = "near", "near"
+			for i := 2; i < len(all); i++ {
+				all[i].Zone, all[i].Priority = tt.zone, tt.priority
+			}
+			b := newBalancer(t, lb.Config{Policy: lb.RoundRobin{}, Zone: "near", Now: newClock().now, Seed: 1}, all...)
+			for range 150 {
+				p := pick(t, b, lb.Request{})
+				p.Done(errNoRoute)
+			}
+			counts := countCalls(t, b, 60)
+			require.Equal(t, tt.want, counts["b0"]+counts["b1"])
+		})
+	}
+}
+
 // The policy sends all calls to one backend, so no call shows that the last one has recovered.
 func TestEjectionReachesABackendThatWasUnreachableLongAgo(t *testing.T) {
 	target := "b2"
