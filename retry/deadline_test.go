@@ -92,7 +92,7 @@ func TestDeadlineKeepsTheErrorOfAnEarlierAttempt(t *testing.T) {
 		})
 		require.EqualError(t, err, "retry: gave up after 3 attempts: context deadline exceeded: "+errBusy.Error())
 		require.ErrorIs(t, err, errBusy)
-		require.ErrorAs(t, err, new(transport.Code))
+		require.NotErrorAs(t, err, new(transport.Code), "code that classifies the error sees only the last attempt")
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		var exhausted *retry.ExhaustedError
 		require.ErrorAs(t, err, &exhausted)
