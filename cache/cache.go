@@ -52,6 +52,7 @@ func Start(config Config) (*Cache, error) {
 	c.loaded, c.copies = newEntries(config.MaxBytes/8*7, config.StaleOnError), newEntries(config.MaxBytes/8, 0)
 	// A value can be used until it is too old for StaleOnError, and then be on its way in a fetch.
 	c.invalidations.recent.lifetime = config.TTL + config.StaleOnError + config.LoadTimeout + 2*config.PeerTimeout
+	c.invalidations.received.lifetime = c.invalidations.recent.lifetime
 	var err error
 	if c.hot, err = ring.NewHotKeys(ring.HotKeysConfig{Threshold: 0.002, Window: 8000}); err != nil { // hot from 16 fetches
 		return nil, err

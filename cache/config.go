@@ -27,7 +27,7 @@ type Config struct {
 
 	// MaxBytes limits the memory of this node. An entry counts as its key, its value and 160 bytes.
 	// A value may have an eighth of MaxBytes. Expired entries make room first. With a Transport, the node
-	// also remembers up to 1 MiB of the keys that it has invalidated. Default 64 MiB; at least 64 KiB.
+	// also remembers up to 2 MiB of invalidated keys. Default 64 MiB; at least 64 KiB.
 	MaxBytes int64
 	// TTL is how long a value is used after its load began. Up to a tenth is taken off at random, so
 	// that values that were loaded together do not expire together. A read in the last tenth of the
@@ -56,8 +56,8 @@ type Config struct {
 	// Transport. See [Cache.SetMembers].
 	Members []string
 	// PeerTimeout is how long a member has to confirm an invalidation, or that it is alive. A Get waits
-	// up to 1.5 times that long for a silent owner. A member that has not answered for that
-	// time is asked whether it is alive. Default 1 s; 1 ms to 1 hour.
+	// up to 1.5 times that long for a silent owner. An idle node makes about three calls in that
+	// time to check that its members are alive. Default 1 s; 1 ms to 1 hour.
 	PeerTimeout time.Duration
 }
 

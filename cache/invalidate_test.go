@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -135,5 +136,40 @@ func TestInvalidationOutlivesItsCaller(t *testing.T) {
 		require.ErrorIs(t, c.b.Invalidate(ctx, c.key), context.Canceled)
 		c.pass(loadTime)
 		c.requireEverywhere("1")
+	})
+}
+
+func TestCostOfInvalidateDoesNotGrowWhileAMemberIsDown(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		allocated := func() uint64 {
+			var before, after runtime.MemStats
+			runtime.ReadMemStats(&before)
+			for range 20 {
+				require.Error(t, c.change(c.b))
+				c.pass(100 * time.Millisecond) // the checks of the member count, too
+			}
+			runtime.ReadMemStats(&after)
+			return after.TotalAlloc - before.TotalAlloc
+		}
+		c.Crash("a")
+		atFirst := allocated()
+		require.Error(t, c.b.Invalidate(t.Context(), make([]string, 15_000)...))
+		require.Less(t, allocated(), atFirst+1<<20)
+	})
+}
+
+func TestLongBacklogFollowsTheFirstAnswer(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		c.makeCopies()
+		c.Cut("b", "a")
+		c.version.Add(1)
+		require.Error(t, c.b.Invalidate(t.Context(), append(make([]string, 1000), c.key)...))
+		require.Equal(t, "0", c.get(c.a))
+		c.Heal()
+		require.NoError(t, c.b.Invalidate(t.Context(), "other"))
+		require.Equal(t, "1", c.get(c.b), "b does not ask a before a has the backlog")
+		c.pass(2 * time.Second)
+		c.requireEverywhere("1")
+		require.Empty(t, c.b.Stats().Unreachable)
 	})
 }

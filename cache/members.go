@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/parley-go/parley/ring"
 	"github.com/parley-go/parley/transport"
@@ -13,11 +14,46 @@ import (
 type members struct {
 	ring       *ring.Ring
 	peers      map[string]*peer // without this node
-	former     []string         // the last maxFormer peers that were removed
+	order      []*peer          // the peers by name, beginning after this node
+	former     []formerPeer     // the last maxFormer peers that were removed
 	isOutsider bool             // this node is no member, so it gets no invalidations, and registers no flights
 }
 
+// A formerPeer is a peer that was removed. It may have returned since.
+type formerPeer struct {
+	name                  string
+	upToDateAt, removedAt time.Duration
+	oldCopies             backlog
+	// wasAloneSince means that this node has had no peers at some time since. So this node may be
+	// the one that was cut off, and must not empty the others.
+	wasAloneSince bool
+}
+
 const maxFormer = 1000
+
+// findFormer returns the last removal of a peer.
+func (m *members) findFormer(name string) (formerPeer, bool) {
+	for _, former := range slices.Backward(m.former) {
+		if former.name == name {
+			return former, true
+		}
+	}
+	return formerPeer{}, false
+}
+
+// missedBy returns the recent keys that this node has to send because a peer returns. Each node sends
+// its own. This node adds those of other nodes if one of them has gone, and may have forgotten its keys.
+func (m *members) missedBy(returned formerPeer) span {
+	if returned.wasAloneSince {
+		return span{own: 0, received: returned.upToDateAt}
+	}
+	for _, other := range m.former {
+		if other.name != returned.name && other.removedAt >= returned.upToDateAt {
+			return span{own: returned.upToDateAt, received: returned.upToDateAt}
+		}
+	}
+	return span{own: returned.upToDateAt, received: never}
+}
 
 // peersFor returns the nodes to ask for a key, in order. At the first nil, this node loads it.
 func (m *members) peersFor(key string) (peers [2]*peer) {
@@ -35,8 +71,10 @@ func (m *members) peersFor(key string) (peers [2]*peer) {
 //
 // Before this node asks a new member, that member has to drop the keys that this node has recently
 // invalidated. A member that returns to the list has to drop all its entries, because it may have
-// missed the invalidations of any node. If this node was alone in its list meanwhile, all members
-// count as new.
+// missed the invalidations of any node. If this node was alone in its list meanwhile, it may be the one
+// that was cut off. Then a returning member counts as new, and also drops the keys that other nodes
+// have invalidated here since shortly before its last answer. If no running node has seen an
+// invalidation, a member that has missed it may return the old value until TTL has passed.
 //
 // A node that is not in its own list gets no invalidations. So it stores nothing, and each Get
 // fetches or loads the key itself.
@@ -60,22 +98,29 @@ func (c *Cache) SetMembers(names []string) error {
 	}
 	old := c.members
 	m := members{ring: owners, peers: map[string]*peer{}, former: old.former, isOutsider: !slices.Contains(names, self)}
-	for _, name := range names {
-		if p := old.peers[name]; p != nil {
-			m.peers[name] = p
-		} else if name != self {
-			m.peers[name] = startPeer(c, name, slices.Contains(old.former, name))
+	position, _ := slices.BinarySearch(names, self)
+	for _, name := range slices.Concat(names[position:], names[:position]) {
+		if name == self {
+			continue
 		}
+		p := old.peers[name]
+		if p == nil {
+			p = startPeer(c, name)
+		}
+		m.peers[name] = p
+		m.order = append(m.order, p)
 	}
 	for name, p := range old.peers {
 		if m.peers[name] == nil {
 			p.stop()
-			m.former = append(m.former, name)
+			m.former = append(m.former, formerPeer{name: name, upToDateAt: p.upToDateAt, removedAt: c.now(), oldCopies: p.oldCopies})
 		}
 	}
 	m.former = m.former[max(0, len(m.former)-maxFormer):]
-	if len(m.peers) == 0 { // like a node that has just started, it cannot tell what the others miss
-		m.former = nil
+	if len(m.peers) == 0 {
+		for i := range m.former {
+			m.former[i].wasAloneSince = true
+		}
 	}
 	if m.isOutsider != old.isOutsider {
 		c.drop(dropEntries, allKeys())

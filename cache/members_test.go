@@ -130,3 +130,93 @@ func TestNodeThatWasAloneCostsTheOthersOnlyItsKeys(t *testing.T) {
 		}
 	})
 }
+
+func TestReturningMemberDropsWhatARestartedNodeHasInvalidated(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		c.makeCopies()
+		require.NoError(t, c.c.SetMembers([]string{"b", "c"}))
+		require.NoError(t, c.change(c.c))
+		require.NoError(t, c.c.Close())
+		require.NoError(t, c.b.SetMembers([]string{"b"}))
+		c.pass(5 * time.Second)
+		require.NoError(t, c.b.SetMembers([]string{"a", "b"}))
+		c.pass(loadTime)
+		require.Equal(t, "1", c.get(c.a))
+	})
+}
+
+func TestNodeThatWasAlonePassesOnNoKeyThatTheOthersHaveGot(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		require.NoError(t, c.b.InvalidateAll(t.Context()))
+		c.makeCopies()
+		c.pass(3 * time.Second)
+		require.NoError(t, c.b.Invalidate(t.Context(), "other"))
+		require.NoError(t, c.c.SetMembers([]string{"c"}))
+		require.NoError(t, c.c.SetMembers([]string{"a", "b", "c"}))
+		c.pass(time.Second)
+		for _, node := range c.nodes() {
+			require.Equal(t, 1, node.Stats().Entries)
+		}
+	})
+}
+
+func TestKeysThatAreSentLateGetASecondRound(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		c.makeCopies()
+		require.NoError(t, c.c.SetMembers([]string{"c"}))
+		require.NoError(t, c.change(c.c))
+		require.NoError(t, c.c.SetMembers([]string{"b", "c"}))
+		c.pass(loadTime)
+		require.Equal(t, "0", c.get(c.b), "b copies the old value of a again")
+		require.NoError(t, c.c.SetMembers([]string{"a", "b", "c"}))
+		c.pass(time.Second)
+		c.requireEverywhere("1")
+	})
+}
+
+func TestNewNodeCostsTheOthersNoCopies(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		require.NoError(t, c.change(c.b))
+		c.makeCopies()
+		members := []string{"a", "b", "c", "d"}
+		d := must(cache.Start(cache.Config{Load: c.load, Transport: c.Join("d"), Members: members}))
+		defer d.Close()
+		require.NoError(t, c.b.SetMembers(members))
+		c.pass(time.Second)
+		for _, node := range c.nodes() {
+			require.Equal(t, 1, node.Stats().Entries)
+		}
+	})
+}
+
+func TestRestartedNodeDropsWhatItHasCopiedFromAReturningMember(t *testing.T) {
+	for _, meanwhile := range [][]string{{"b"}, {"b", "d"}} {
+		runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+			require.NoError(t, c.Join("d").Close())
+			c.makeCopies()
+			require.NoError(t, c.b.SetMembers([]string{"b", "c"}))
+			require.NoError(t, c.c.SetMembers([]string{"b", "c"}))
+			require.NoError(t, c.change(c.c))
+			c.pass(5 * time.Second)
+			c.Crash("c")
+			require.NoError(t, c.b.SetMembers(meanwhile))
+			all := []string{"a", "b", "c"}
+			restarted := must(cache.Start(cache.Config{Load: c.load, Transport: c.Restart("c", nil), Members: all}))
+			defer restarted.Close()
+			if len(meanwhile) > 1 {
+				require.NoError(t, c.b.SetMembers([]string{"b", "c"}))
+				c.pass(loadTime)
+			}
+			for range 20 {
+				require.Equal(t, "0", c.get(restarted))
+			}
+			if len(meanwhile) == 1 {
+				require.NoError(t, c.b.SetMembers([]string{"a", "b"}))
+				c.pass(loadTime)
+			}
+			require.NoError(t, c.b.SetMembers(all))
+			c.pass(time.Second)
+			require.Equal(t, "1", c.get(restarted), meanwhile)
+		})
+	}
+}

@@ -6,14 +6,14 @@ import (
 	"time"
 )
 
-// recentKeys remembers what this node has invalidated, for the peers that may have missed it.
+// recentKeys remembers invalidated keys, for the peers that may have missed it.
 // Cache.mu guards it. Times are those of Cache.now.
 type recentKeys struct {
 	lifetime time.Duration // after that long, no node has a value from before an invalidation
 	keys     []recentKey   // the oldest first
 	bytes    int
-	// completeFrom is the time from which keys lists every invalidation. It is 0 until this node
-	// invalidates all keys, or more than fit.
+	// completeFrom is the time from which keys lists every invalidation. It is 0 until all keys
+	// are invalidated, or more than fit.
 	completeFrom time.Duration
 }
 
@@ -50,20 +50,29 @@ func (r *recentKeys) forgetOldest() {
 
 // since returns the keys that a peer must drop if it has missed the invalidations from a time on.
 func (r *recentKeys) since(from, now time.Duration) keySet {
-	from = max(from, now-r.lifetime)
-	if from < r.completeFrom {
+	keys, isComplete := r.tail(from, now)
+	if !isComplete {
 		return allKeys()
 	}
-	first := sort.Search(len(r.keys), func(i int) bool { return r.keys[i].at >= from })
 	var list []string
-	for _, k := range r.keys[first:] {
+	for _, k := range keys {
 		list = append(list, k.key)
 	}
 	return keySet{list: list}
 }
 
-// isEmpty reports whether no invalidation of this node can still matter to a peer.
-func (r *recentKeys) isEmpty(now time.Duration) bool {
-	from := max(0, now-r.lifetime)
-	return from >= r.completeFrom && (len(r.keys) == 0 || r.keys[len(r.keys)-1].at < from)
+// countSince returns the length of since without building it. The set of all keys counts as one.
+func (r *recentKeys) countSince(from, now time.Duration) int {
+	keys, isComplete := r.tail(from, now)
+	if !isComplete {
+		return 1
+	}
+	return len(keys)
+}
+
+// tail returns the keys from a time on that can still matter, and whether none of them is forgotten.
+func (r *recentKeys) tail(from, now time.Duration) (keys []recentKey, isComplete bool) {
+	from = max(0, from, now-r.lifetime)
+	first := sort.Search(len(r.keys), func(i int) bool { return r.keys[i].at >= from })
+	return r.keys[first:], from >= r.completeFrom
 }

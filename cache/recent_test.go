@@ -10,7 +10,7 @@ import (
 
 func TestRecentKeysAreBoundedAndForgetNothingSilently(t *testing.T) {
 	r := recentKeys{lifetime: time.Hour}
-	require.True(t, r.isEmpty(0))
+	require.Zero(t, r.countSince(0, 0))
 	const last = 50_000
 	for i := range last + 1 {
 		r.add(keySet{list: []string{fmt.Sprint(i)}}, time.Duration(i))
@@ -20,10 +20,10 @@ func TestRecentKeysAreBoundedAndForgetNothingSilently(t *testing.T) {
 	require.Len(t, r.since(oldest, last).list, len(r.keys))
 	require.True(t, r.since(oldest-1, last).all)
 	require.Equal(t, keySet{list: []string{"50000"}}, r.since(0, last+time.Hour))
-	require.True(t, r.isEmpty(last+time.Hour+1))
+	require.Zero(t, r.countSince(0, last+time.Hour+1))
 
 	r.add(allKeys(), 2*time.Hour)
 	require.True(t, r.since(2*time.Hour, 3*time.Hour).all)
-	require.False(t, r.isEmpty(3*time.Hour))
+	require.Equal(t, 1, r.countSince(0, 3*time.Hour))
 	require.Zero(t, r.since(0, 3*time.Hour+1))
 }

@@ -14,8 +14,8 @@ func (c *Cache) serve(ctx context.Context, _ string, data []byte) ([]byte, error
 	if r.kind != get {
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.drop(r.kind, r.keys)
-		return response{status: done}.encode(), nil
+		c.receive(r.kind, r.keys)
+		return response{status: done, age: c.now()}.encode(), nil
 	}
 	c.loaded.store.Get(r.key) // counts the read
 	e, err := c.getHere(ctx, r.key)
@@ -28,6 +28,18 @@ func (c *Cache) serve(ctx context.Context, _ string, data []byte) ([]byte, error
 		return response{status: busy}.encode(), nil
 	}
 	return nil, err
+}
+
+// receive needs c.mu. It remembers the keys of second rounds only, because a first round may also be
+// the order to a returning member to drop everything, which concerns no other node.
+func (c *Cache) receive(kind requestKind, keys keySet) {
+	c.drop(kind, keys)
+	switch {
+	case kind == alert && keys.isEmpty():
+		c.members.checkAll()
+	case kind == dropCopies:
+		c.invalidations.received.add(keys, c.now())
+	}
 }
 
 func (c *Cache) responseWith(e entry) response {

@@ -20,7 +20,9 @@ type Stats struct {
 	Loading int   // calls of Load that have not returned
 
 	// Unreachable has the members that this node does not ask at present, each with the reason.
-	// A silent member appears within 2.5 times PeerTimeout, also on an idle node.
+	// A silent member appears within 2.5 times PeerTimeout, also on an idle node. With more than five
+	// members, that takes the help of the others. If they still reach the member or do not list this
+	// node, an idle node needs up to one PeerTimeout more for each member. A node that is cut off needs no help.
 	Unreachable map[string]string
 }
 

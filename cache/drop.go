@@ -1,0 +1,124 @@
+package cache
+
+import (
+	"context"
+	"time"
+)
+
+// invalidate sends the peer one round of an invalidation that began at the given time.
+func (p *peer) invalidate(ctx context.Context, kind requestKind, keys keySet, began time.Duration) error {
+	err := p.drop(ctx, kind, keys, maxShortBacklog)
+	p.cache.mu.Lock()
+	defer p.cache.mu.Unlock()
+	switch {
+	case err != nil:
+		p.missed.add(span{own: began, received: never})
+		p.upToDateAt = min(p.upToDateAt, began)
+		p.fail(err)
+	case !p.missed.isEmpty():
+		p.wake()
+	}
+	return err
+}
+
+// check asks whether the peer is alive. If it is, check sends it both backlogs.
+func (p *peer) check(ctx context.Context, kind requestKind) {
+	err := p.drop(ctx, kind, keySet{}, maxShortBacklog)
+	if err == nil && p.hasMissed() {
+		err = p.drop(ctx, dropEntries, keySet{}, anyBacklog)
+	}
+	if err == nil {
+		err = p.dropOldCopies(ctx)
+	}
+	if err != nil {
+		p.cache.mu.Lock()
+		defer p.cache.mu.Unlock()
+		p.fail(err)
+	}
+}
+
+func (p *peer) hasMissed() bool {
+	p.cache.mu.Lock()
+	defer p.cache.mu.Unlock()
+	return !p.missed.isEmpty()
+}
+
+// drop tells the peer to drop keys. It adds those that the peer has missed, unless they exceed the limit.
+func (p *peer) drop(ctx context.Context, kind requestKind, keys keySet, limit int) error {
+	c := p.cache
+	sentAt := c.now()
+	missed, missedKeys := p.missedUpTo(limit)
+	if !missedKeys.isEmpty() {
+		kind = dropEntries
+	}
+	uptime, err := p.sendKeys(ctx, kind, missedKeys.union(keys)) // sorts, so it must not hold up other calls
+	if err != nil {
+		return err
+	}
+
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.checks.isOlder = uptime == 0
+	p.postponeCheck()
+	if missed.added > p.missed.confirmed {
+		p.missed.confirm(missed)
+		if !p.checks.isOlder { // the peer has loaded nothing before it started
+			missed.span = missed.notBefore(sentAt - uptime)
+		}
+		c.queueSecondRound(p, missed.span)
+	}
+	if p.missed.isEmpty() {
+		p.problem = nil
+		p.mustDropAll = false
+		p.upToDateAt = sentAt - c.config.PeerTimeout // an invalidation may have been on its way for that long
+	}
+	return nil
+}
+
+// missedUpTo returns a copy of p.missed and its keys, or nothing if they exceed the limit.
+func (p *peer) missedUpTo(limit int) (backlog, keySet) {
+	c := p.cache
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch {
+	case p.mustDropAll:
+		return p.missed, allKeys()
+	case p.missed.isEmpty(), c.invalidations.countIn(p.missed.span, c.now()) > limit:
+		return backlog{}, keySet{}
+	}
+	return p.missed, c.invalidations.keysIn(p.missed.span, c.now())
+}
+
+func (p *peer) dropOldCopies(ctx context.Context) error {
+	c := p.cache
+	c.mu.Lock()
+	sent := p.oldCopies
+	var keys keySet
+	if !sent.isEmpty() {
+		keys = c.invalidations.keysIn(sent.span, c.now())
+	}
+	c.mu.Unlock()
+	if !keys.isEmpty() {
+		if _, err := p.sendKeys(ctx, dropCopies, keys.union(keySet{})); err != nil { // union removes repetitions
+			return err
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p.oldCopies.confirm(sent)
+	return nil
+}
+
+// sendKeys returns for how long the peer has been running, or 0 if it runs an older release.
+func (p *peer) sendKeys(ctx context.Context, kind requestKind, keys keySet) (uptime time.Duration, err error) {
+	for {
+		first, rest := keys.split()
+		ctx, cancel := context.WithTimeout(ctx, p.cache.config.PeerTimeout)
+		answer, err := p.call(ctx, request{kind: kind, keys: first})
+		cancel()
+		if err != nil || len(rest.list) == 0 {
+			return answer.age, err
+		}
+		keys = rest
+	}
+}
