@@ -68,7 +68,9 @@ func (p *peer) nextCheck() (kind requestKind, isDue bool) {
 		}
 	}
 	p.checks.isWatched = p.problem == nil && (p == c.members.successor() || p == c.members.inTurn(now/c.config.PeerTimeout))
-	isWanted := p.checks.isWanted || p.checks.isWatched || !c.members.usesAlerts()
+	// Without a later answer, the peer would have to drop all its entries after this node has been alone.
+	needsLaterAnswer := p.upToDateAt < c.invalidations.received.completeFrom
+	isWanted := p.checks.isWanted || p.checks.isWatched || needsLaterAnswer || !c.members.usesAlerts()
 	hasWork := p.problem != nil || len(p.fetches) > 0 || !p.oldCopies.isEmpty()
 	switch {
 	case p.checks.mustAlert:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -31,6 +32,7 @@ func runIdleCluster(t *testing.T, size int, test func(t *testing.T, c *idleClust
 		for i := range size {
 			c.names = append(c.names, fmt.Sprintf("n%02d", i))
 		}
+		load := func(context.Context, string) ([]byte, error) { return []byte("value"), nil }
 		count := func(ctx context.Context, node, service string, request []byte, next transport.CallFunc) ([]byte, error) {
 			c.calls.Add(1)
 			older := c.older.Load()
@@ -42,7 +44,7 @@ func runIdleCluster(t *testing.T, size int, test func(t *testing.T, c *idleClust
 		}
 		for _, name := range c.names {
 			counted := transport.Intercept(w.Join(name), transport.Interceptors{Call: count})
-			c.nodes[name] = must(cache.Start(cache.Config{Load: new(database).read, Transport: counted, Members: c.names}))
+			c.nodes[name] = must(cache.Start(cache.Config{Load: load, Transport: counted, Members: c.names}))
 			defer c.nodes[name].Close()
 			time.Sleep(17 * time.Millisecond)
 		}
@@ -127,4 +129,37 @@ func TestIdleNodesCheckAllMembersBesideAnOlderRelease(t *testing.T) {
 			time.Sleep(2100 * time.Millisecond)
 		}
 	})
+}
+
+func TestNodeThatIsCutOffSoonAfterALargeInvalidationEmptiesNoOther(t *testing.T) {
+	for _, invalidate := range []func(context.Context, *cache.Cache) error{
+		func(ctx context.Context, node *cache.Cache) error { return node.InvalidateAll(ctx) },
+		func(ctx context.Context, node *cache.Cache) error {
+			return node.Invalidate(ctx, slices.Repeat([]string{strings.Repeat("k", 200)}, 5000)...)
+		},
+	} {
+		runIdleCluster(t, 12, func(t *testing.T, c *idleCluster) {
+			entries := func() (n int) {
+				for _, name := range c.names[1:] {
+					n += c.nodes[name].Stats().Entries
+				}
+				return n
+			}
+			writer, cutOff := c.nodes[c.names[1]], c.nodes[c.names[0]]
+			require.NoError(t, invalidate(t.Context(), writer))
+			time.Sleep(3 * time.Second)
+			for i := range 100 {
+				must(writer.Get(t.Context(), fmt.Sprint(i)))
+			}
+			before := entries()
+			require.Greater(t, before, 50)
+			require.NoError(t, cutOff.SetMembers(c.names[:1]))
+			time.Sleep(5 * time.Second)
+			require.NoError(t, cutOff.SetMembers(c.names))
+			time.Sleep(time.Second)
+			require.Equal(t, before, entries())
+			time.Sleep(3 * time.Second)
+			require.LessOrEqual(t, c.callsPerNodeAndSecond(), 3.1)
+		})
+	}
 }
