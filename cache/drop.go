@@ -7,26 +7,20 @@ import (
 
 // invalidate sends the peer one round of an invalidation that began at the given time.
 func (p *peer) invalidate(ctx context.Context, kind requestKind, keys keySet, began time.Duration) error {
-	err := p.drop(ctx, kind, keys, maxShortBacklog)
-	p.cache.mu.Lock()
-	defer p.cache.mu.Unlock()
-	switch {
-	case err != nil:
+	err := p.dropWithMissed(ctx, kind, keys)
+	if err != nil {
+		p.cache.mu.Lock()
+		defer p.cache.mu.Unlock()
 		p.missed.add(span{own: began, received: never})
 		p.upToDateAt = min(p.upToDateAt, began)
 		p.fail(err)
-	case !p.missed.isEmpty():
-		p.wake()
 	}
 	return err
 }
 
 // check asks whether the peer is alive. If it is, check sends it both backlogs.
 func (p *peer) check(ctx context.Context, kind requestKind) {
-	err := p.drop(ctx, kind, keySet{}, maxShortBacklog)
-	if err == nil && p.hasMissed() {
-		err = p.drop(ctx, dropEntries, keySet{}, anyBacklog)
-	}
+	err := p.dropWithMissed(ctx, kind, keySet{})
 	if err == nil {
 		err = p.dropOldCopies(ctx)
 	}
@@ -35,6 +29,14 @@ func (p *peer) check(ctx context.Context, kind requestKind) {
 		defer p.cache.mu.Unlock()
 		p.fail(err)
 	}
+}
+
+// dropWithMissed tells the peer to drop keys and all that it has missed. A long backlog follows its answer.
+func (p *peer) dropWithMissed(ctx context.Context, kind requestKind, keys keySet) error {
+	if err := p.drop(ctx, kind, keys, maxShortBacklog); err != nil || !p.hasMissed() {
+		return err
+	}
+	return p.drop(ctx, dropEntries, keySet{}, anyBacklog)
 }
 
 func (p *peer) hasMissed() bool {

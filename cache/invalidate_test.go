@@ -173,3 +173,18 @@ func TestLongBacklogFollowsTheFirstAnswer(t *testing.T) {
 		require.Empty(t, c.b.Stats().Unreachable)
 	})
 }
+
+func TestConfirmedInvalidationIncludesALongBacklog(t *testing.T) {
+	runCluster(t, cache.Config{}, func(t *testing.T, c *cluster) {
+		c.makeCopies()
+		c.Cut("b", "a")
+		c.version.Add(1)
+		require.Error(t, c.b.Invalidate(t.Context(), append(make([]string, 100), c.key)...))
+		c.pass(700 * time.Millisecond) // a check of a is lost, and has not timed out yet
+		c.Heal()
+		require.NoError(t, c.b.Invalidate(t.Context(), "other"))
+		require.NoError(t, c.b.Close())
+		c.pass(5 * time.Second)
+		require.Equal(t, "1", c.get(c.a))
+	})
+}
