@@ -79,7 +79,11 @@ func Answer[Name string | []byte](
 	defer e.leave(t)
 	var response []byte
 	err := ErrExited
-	defer func() { reply.Reply(response, err) }()
+	defer func() {
+		result := response
+		response = nil // Reply may wait with a copy, and then the original is garbage
+		reply.Reply(result, err)
+	}()
 	response, err = e.handler(ctx, from, request)
 	if errors.Is(err, transport.ErrNoService) {
 		err = opaque(err)

@@ -243,7 +243,7 @@ func TestCallerLearnsThatAStopHasDroppedItsResponse(t *testing.T) {
 	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
 		node, client := c.start("node", 0), c.start("client", time.Second)
 		stop := node.Serve("page", c.servePage)
-		wait := burst(t.Context(), 20, client, "node", "page", nil)
+		wait := burst(t.Context(), 50, client, "node", "page", nil)
 		time.Sleep(time.Second)
 		stop()
 		failures := wait()
@@ -285,4 +285,23 @@ func TestStopWaitsForResponsesThatAreWanted(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestResponsesWithinTheShareOutlastAPause(t *testing.T) {
+	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+		c.start("node", 0)
+		client := c.start("client", stalledRead)
+		require.Empty(t, burst(t.Context(), 14, client, "node", "page", nil)())
+	})
+}
+
+func TestResponsesWithinTheShareOutlastAStop(t *testing.T) {
+	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+		node, client := c.start("node", 0), c.start("client", time.Second)
+		stop := node.Serve("page", c.servePage)
+		wait := burst(t.Context(), 14, client, "node", "page", nil)
+		time.Sleep(10 * time.Millisecond)
+		stop()
+		require.Empty(t, wait())
+	})
 }

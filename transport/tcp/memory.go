@@ -20,6 +20,7 @@ type memoryBudget struct {
 
 	responses atomic.Int64  // the part of used that is in the queues of accepted connections
 	waiting   atomic.Int64  // the bytes of all backlogs, which are no part of used
+	copied    atomic.Int64  // the part of waiting that is in copies
 	backlogs  atomic.Int64  // the number of streams for which responses wait
 	writes    atomic.Uint64 // counts the writes from buffers that are part of used
 	written   chan struct{} // unbuffered; wakes one response that waits for the room of other peers
@@ -48,13 +49,20 @@ func (a *memoryAccount) limit() int64 {
 // free returns how much of the budget is left for this peer.
 func (a *memoryAccount) free() int64 { return a.limit() - a.budget.used.Load() }
 
-// fitsResponse reports whether the peer may hold another buffer of n bytes for responses. Responses
-// can wait and requests cannot, so responses together take only an eighth of the budget. The first
+// A responsePart divides the budget, and gives what all queued responses together may take.
+type responsePart int64
+
+const (
+	usualPart   responsePart = 8 // small, because responses can wait and requests cannot
+	largestPart responsePart = 2 // for a response that can wait no longer
+)
+
+// fitsResponse reports whether the peer may hold another buffer of n bytes for responses. The first
 // buffer of a stream has only to leave an eighth, so that no peer waits for a few slow ones.
-func (a *memoryAccount) fitsResponse(n int64, isFirst bool) bool {
-	limit := a.budget.limit / 8
+func (a *memoryAccount) fitsResponse(n int64, part responsePart, isFirst bool) bool {
+	limit := a.budget.limit / int64(part)
 	if isFirst {
-		limit = a.limit() - limit
+		limit = a.limit() - a.budget.limit/8
 	}
 	return a.budget.responses.Load()+n <= limit && a.fits(n)
 }

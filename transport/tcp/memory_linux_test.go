@@ -52,11 +52,7 @@ func runInCappedProcess(t *testing.T) {
 }
 
 func leaveResponsesUnread(t *testing.T, peers, calls int, together bool) {
-	config := Config{KeepAlive: time.Hour} // the peers send no pings
-	if together || peers > 1 {
-		config.maxStall = 500 * time.Millisecond // saves time; their responses share one page
-	}
-	node := listenPlain(t, "node", config)
+	node := listenPlain(t, "node", Config{KeepAlive: time.Hour}) // the peers send no pings
 	var started atomic.Int64
 	allStarted, shared := make(chan struct{}), make([]byte, 1<<20)
 	node.Serve("page", func(context.Context, string, []byte) ([]byte, error) {

@@ -75,34 +75,39 @@ func (q *sendQueue) addLocked(h header, name string, body []byte) error {
 	return nil
 }
 
-// addResponse adds a response, unless the queue is closed, and calls before just before that. It
-// returns false if there is no room.
-func (q *sendQueue) addResponse(h header, body []byte, before func()) bool {
+// addResponse adds a response, unless the queue is closed or confirm returns false. It returns
+// false if there is no room.
+func (q *sendQueue) addResponse(h header, body []byte, part responsePart, confirm func() bool) bool {
 	size := frameSize(h, "", body)
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.closed {
 		return true
 	}
-	if !q.fitsResponse(size) || !q.reserveRoom(size) {
+	if !q.fitsResponse(size, part) {
 		return false
 	}
-	before()
+	if !confirm() {
+		return true
+	}
+	if !q.reserveRoom(size) {
+		return false
+	}
 	q.push(h, "", body)
 	return true
 }
 
-// hasRoomForResponse reports whether addResponse would add a body of n bytes.
+// hasRoomForResponse reports whether a body of n bytes would be added without a wait.
 func (q *sendQueue) hasRoomForResponse(n int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.fitsResponse(frameOverhead + n)
+	return q.fitsResponse(frameOverhead+n, usualPart)
 }
 
 // fitsResponse reports whether the frame of a response has room. The caller holds mu.
-func (q *sendQueue) fitsResponse(size int) bool {
+func (q *sendQueue) fitsResponse(size int, part responsePart) bool {
 	_, counted := q.nextBuffer(size)
-	return counted == 0 || q.memory.fitsResponse(int64(counted), q.reserved.Load() == 0)
+	return counted == 0 || q.memory.fitsResponse(int64(counted), part, q.reserved.Load() == 0)
 }
 
 // addControl adds a ping, a refusal or another short frame, also if the peer has used its share of

@@ -1,8 +1,10 @@
 package tcp
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"hash/maphash"
 	"sync/atomic"
 	"time"
 
@@ -11,9 +13,9 @@ import (
 )
 
 // The size of a response is unknown until its handler returns, and then it is too late to refuse
-// the request. So a response without room waits in the goroutine of its handler, uncopied, and
-// further requests of the peer wait before their handlers start. Both wait only for peers to read,
-// and never for a handler, so handlers may call each other.
+// the request. So a response without room waits in the goroutine of its handler, and further
+// requests of the peer wait before their handlers start. Both wait only for peers to read, and
+// never for a handler, so handlers may call each other.
 
 const (
 	// waitingFactor times Config.MaxMemory is the size of the responses that may wait.
@@ -157,8 +159,13 @@ func (r *request) queueResponse(status status, response []byte) {
 		c.noteLargeResponse(r.name)
 	}
 	s := c.streamFor(len(response))
-	// The request stops counting before the caller can have the response and make its next call.
-	add := func() bool { return s.queue.addResponse(h, response, r.release) }
+	held := heldResponse{body: response}
+	confirm := func() bool {
+		r.release() // before the caller can have the response and make its next call
+		r.dropped = held.hasChanged()
+		return !r.dropped
+	}
+	add := func() bool { return s.queue.addResponse(h, held.body, usualPart, confirm) }
 	if len(response) <= requestOverhead && add() {
 		s.startRequests()
 		return
@@ -170,17 +177,49 @@ func (r *request) queueResponse(status status, response []byte) {
 	isAlone, mayWait := s.enterBacklog(size)
 	isNext := isAlone || mayWait && len(s.backlog.turn) == 0
 	queued := isNext && add()
-	switch {
-	case queued:
-	case mayWait:
-		queued = s.waitToQueue(r, len(response), add)
-	default:
-		r.dropped = true
+	isWanted := true
+	if !queued && mayWait {
+		held.protect(s)
+		defer c.t.memory.copied.Add(-held.copied)
+		queued, isWanted = s.waitToQueue(r, add)
+	}
+	if !queued && isWanted {
+		queued = s.queue.addResponse(h, held.body, largestPart, confirm)
+		if !queued {
+			s.backlog.lastDropped.Store(int64(len(held.body)))
+			r.dropped = true
+		}
 	}
 	s.leaveBacklog(size)
 	if queued {
 		s.startRequests()
 	}
+}
+
+// A heldResponse is the result of a handler, which may use the buffer again while the response waits.
+type heldResponse struct {
+	body   []byte
+	copied int64        // its part of memoryBudget.copied
+	seed   maphash.Seed // zero unless body waits uncopied
+	sum    uint64
+}
+
+// protect copies the body. The copies take at most three quarters of Config.MaxMemory, and those of
+// one stream half of that. Beyond that it takes a checksum, so that a changed body is never sent.
+func (h *heldResponse) protect(s *stream) {
+	budget := &s.conn.t.memory
+	size := int64(len(h.body))
+	if budget.copied.Add(size)+s.backlog.bytes.Load() <= budget.limit-budget.limit/4 {
+		h.body, h.copied = bytes.Clone(h.body), size
+		return
+	}
+	budget.copied.Add(-size)
+	h.seed = maphash.MakeSeed()
+	h.sum = maphash.Bytes(h.seed, h.body)
+}
+
+func (h *heldResponse) hasChanged() bool {
+	return h.seed != maphash.Seed{} && maphash.Bytes(h.seed, h.body) != h.sum
 }
 
 // enterBacklog counts a response that may have to wait. One further MaxMemory is for the streams
@@ -201,7 +240,7 @@ func (s *stream) leaveBacklog(size int64) {
 
 // waitToQueue calls add until that succeeds, the caller gives up, or the stream is stalled. It
 // delays the stop of the service by at most Config.maxStall.
-func (s *stream) waitToQueue(r *request, size int, add func() bool) (queued bool) {
+func (s *stream) waitToQueue(r *request, add func() bool) (queued, isWanted bool) {
 	t := s.conn.t
 	ctx := r.renewContext()
 	cancel := t.services.AfterStop(string(r.name), func() {
@@ -209,18 +248,13 @@ func (s *stream) waitToQueue(r *request, size int, add func() bool) (queued bool
 			ctx.end(errStopped)
 		}
 	})
-	defer func() {
-		cancel()
-		ctx.end(context.Canceled)
-		if !queued && context.Cause(ctx) == errStopped {
-			r.dropped = true
-		}
-	}()
+	defer ctx.end(context.Canceled)
+	defer cancel()
 	select {
 	case s.backlog.turn <- struct{}{}:
 		defer func() { <-s.backlog.turn }()
 	case <-ctx.Done():
-		return false
+		return false, context.Cause(ctx) == errStopped
 	}
 	budget := &t.memory
 	budget.backlogs.Add(1)
@@ -229,9 +263,7 @@ func (s *stream) waitToQueue(r *request, size int, add func() bool) (queued bool
 	defer ticker.Stop()
 	for !add() {
 		if s.isStalled() {
-			s.backlog.lastDropped.Store(int64(size))
-			r.dropped = true
-			return false
+			return false, true
 		}
 		var writtenToOthers chan struct{}
 		if s.queue.reserved.Load() == 0 {
@@ -242,10 +274,10 @@ func (s *stream) waitToQueue(r *request, size int, add func() bool) (queued bool
 		case <-writtenToOthers:
 		case <-ticker.C:
 		case <-ctx.Done():
-			return false
+			return false, context.Cause(ctx) == errStopped
 		}
 	}
-	return true
+	return true, true
 }
 
 // renewContext replaces the context of a handler that has returned. The new one ends if the caller
