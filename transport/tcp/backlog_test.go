@@ -305,3 +305,13 @@ func TestResponsesWithinTheShareOutlastAStop(t *testing.T) {
 		require.Empty(t, wait())
 	})
 }
+
+func TestResponsesWithinTheShareOutlastAClose(t *testing.T) {
+	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+		node, client := c.start("node", 0), c.start("client", time.Millisecond)
+		wait := burst(t.Context(), 14, client, "node", "page", nil)
+		time.Sleep(5500 * time.Microsecond)
+		node.Close()
+		require.Empty(t, wait())
+	})
+}

@@ -238,6 +238,19 @@ func (s *stream) leaveBacklog(size int64) {
 	s.conn.t.memory.waiting.Add(-size)
 }
 
+// awaitBacklogs returns when no response waits for room, or when ctx or the connection ends.
+func (c *conn) awaitBacklogs(ctx context.Context) {
+	for c.small.backlog.bytes.Load()+c.large.backlog.bytes.Load() > 0 {
+		select {
+		case <-time.After(time.Millisecond):
+		case <-c.done:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
 // waitToQueue calls add until that succeeds, the caller gives up, or the stream is stalled. It
 // delays the stop of the service by at most Config.maxStall.
 func (s *stream) waitToQueue(r *request, add func() bool) (queued, isWanted bool) {
