@@ -43,7 +43,7 @@ type Config struct {
 	// because a Storage keeps the name that it was made with, even the empty one.
 	Cluster string
 	// Peers has the names of at most 256 nodes, and may include this one. Peers must list each
-	// other. If SetPeers provides the names and this node may be the only one, list only this node,
+	// other. If the names are not known yet and this node may be the only one, list only this node,
 	// and call SetPeers before Ready. With an empty list, the node is never ready without a peer.
 	Peers []string
 

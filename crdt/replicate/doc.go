@@ -33,8 +33,9 @@
 //     first update.
 //   - Ready does not prove that a missing value was never set, because the nodes that have it may be
 //     out of reach. So keep defaults in the program, and do not write one because View finds nothing.
-//   - If the peers come from gossip, give it several seeds, unless the service has only one replica. A
-//     node that is the only seed is ready at once after a restart, without the data of the others.
+//   - If the peers come from gossip, set its MinMembers above the number of new nodes that start
+//     together. Otherwise new nodes that see only each other, or a restarted node that is the only
+//     seed, can be ready without the data of the others.
 //   - Deleted names count toward Config.MaxValues for ever. Put short-lived keys into a crdt.ORMap.
 //   - Without a Storage, a node has a new replica name after each start. With one, that happens only
 //     if it makes its first update before all peers have answered. Each replica name stays in every

@@ -61,23 +61,26 @@ func namesOf(members []gossip.Member) (names []string) {
 	return names
 }
 
-// The peers follow gossip. All nodes have the same seeds, at least two, so that a restarted seed waits
-// for the others. A new cluster is ready after 5 seconds.
+// The peers follow gossip. The Store starts once gossip is ready, and takes the members as its Peers.
+// Ready trusts that list, so a new cluster does not wait 5 seconds. Set MinMembers above the number
+// of new nodes that join a running cluster together, so that the list has a node with the data. The
+// cost is that a node starts only while that many members run.
 func ExampleStore_SetPeers() {
 	ctx, network := context.Background(), mem.NewNetwork()
+	stores := make(chan *replicate.Store[*crdt.GCounter], 2)
 	var running sync.WaitGroup
 	for _, name := range []string{"a", "b"} {
 		t := must(network.Join(name))
 		defer t.Close()
-		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a", "b"}}))
+		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a", "b"}, MinMembers: 2}))
 		defer cluster.Close()
-		// With its own name in Peers, the node is ready without peers if gossip lists no other.
-		starts := must(replicate.Start(crdt.NewGCounter, replicate.Config{Transport: t, Service: "starts", Peers: []string{name}}))
-		defer starts.Close()
 
 		running.Go(func() { // only because both nodes share this process
 			check(cluster.Ready(ctx))
-			check(starts.SetPeers(namesOf(slices.Collect(cluster.Members()))))
+			starts := must(replicate.Start(crdt.NewGCounter, replicate.Config{
+				Transport: t, Service: "starts", Peers: namesOf(slices.Collect(cluster.Members())),
+			}))
+			stores <- starts
 			go func() {
 				for members := range cluster.Views(ctx, "") {
 					if starts.SetPeers(namesOf(members)) != nil {
@@ -87,9 +90,18 @@ func ExampleStore_SetPeers() {
 			}()
 			check(starts.Ready(ctx))
 			check(starts.Update(ctx, "all", func(n *crdt.GCounter) { n.Add(1) }))
+			check(starts.Wait(ctx, 1))
 		})
 	}
 	running.Wait()
+	close(stores)
+	for starts := range stores {
+		check(starts.View(ctx, "all", func(n *crdt.GCounter) { fmt.Println(n.Value(), "starts") }))
+		check(starts.Close())
+	}
+	// Output:
+	// 2 starts
+	// 2 starts
 }
 
 // Feature flags: any node sets a flag, and the latest write wins. The default is in the program. No

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -12,28 +13,38 @@ const settleTime = 5 * time.Second
 
 // readiness is what a node has concluded about having the data of its cluster. Store.mu guards it.
 //
-// A node that has caught up with all its peers may still lack the data, because its list may be
-// incomplete. So that conclusion holds only for the present list. It becomes final, and other nodes
-// rely on it, only if the node has data and the list has settled, or if the node has made
-// updates as the only node.
+// A node is up to date if it is the only node, or has caught up with all peers that answer. It may
+// still lack the data, because its list may be incomplete. So other nodes rely only on a final node.
+//
+//	State        The node is ready            The state begins when
+//	unconfirmed  always                       Config.Peers has only this node; it ends with SetPeers
+//	waiting      only as the only node        the node has any other list
+//	provisional  while it is up to date       it is up to date, and its list has settled or it has
+//	                                          loaded data and caught up with a peer
+//	final        always                       it is up to date with a settled list and has data, or
+//	                                          has caught up with a final peer
+//
+// The list of Config.Peers and the list of a founder count as settled at once.
 type readiness struct {
-	isFinal    bool
-	isFirst    bool      // the node was alone in Config.Peers and in its first list, and no peer has shown data
-	hasBasis   bool      // the node has caught up with a peer, or has been alone for settleTime
-	hasSettled bool      // the node has been up to date with a settled list
-	settlesAt  time.Time // zero if the list is that of Config.Peers, and has other nodes
-}
+	isProvisional bool
+	isFinal       bool
 
-func newReadiness(alone bool) readiness {
-	if alone { // SetPeers may be about to add the others
-		return readiness{settlesAt: time.Now().Add(settleTime)}
-	}
-	return readiness{}
+	hasLoadedData bool // from the Storage
+	isFounder     bool // the node has made an update as the only node
+	isFirst       bool // the node was alone in Config.Peers and in its first list, and no peer has shown data
+	needsNoPeer   bool // the node is a founder or was alone with a settled list, and no peer has shown data
+	hasCaughtUp   bool // with any peer
+	settlesAt     time.Time
 }
 
 func (r *readiness) noteCaughtUp(peerIsReady bool) {
-	r.hasBasis = true
+	r.hasCaughtUp = true
 	r.isFinal = r.isFinal || peerIsReady
+}
+
+func (r *readiness) notePeerWithData() {
+	r.isFirst = false
+	r.needsNoPeer = false
 }
 
 // Ready waits until this node has caught up with a peer that is ready itself and has data. If there
@@ -45,14 +56,18 @@ func (r *readiness) noteCaughtUp(peerIsReady bool) {
 // data in the Peers of a new node, and add the others with SetPeers after Ready.
 //
 // New nodes may hear of each other before they hear of the nodes with data. So without such a peer, a
-// node also waits until SetPeers has added no name for 5 seconds. If the list may be incomplete for
-// longer, set gossip.Config.MinMembers above the number of nodes that start at the same time. While a
-// node has no data, each new peer makes it unready until it has asked that peer.
+// node that has loaded no data from its Storage also waits until SetPeers has added no name for 5
+// seconds. The example of [Store.SetPeers] avoids that wait. During those seconds, and while a node
+// has no data, each new peer makes it unready until it has caught up with that peer, or the peer has
+// been silent for a second.
 //
-// A node whose Config.Peers has only its own name is ready until SetPeers gives it a peer, and stays
-// ready if it has made an update by then. If its first list from SetPeers had no other node either, it
-// is ready again when its peers have left without showing any data. Any other node waits for a peer,
-// even if it has a Storage. All other methods also work on a node that is not ready.
+// A node whose Config.Peers has only its own name is ready until SetPeers gives it a peer. If its
+// first list from SetPeers has peers, it waits for them, however late that list comes. If it has made
+// an update by then, it needs no answer, but still asks them all. If the first list has no peer, the
+// node has started the cluster. It then stays ready once it has made an update, or has data after 5
+// seconds. It is also ready again when its peers have left without showing any data.
+//
+// All other methods also work on a node that is not ready.
 func (s *Store[S]) Ready(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -60,7 +75,7 @@ func (s *Store[S]) Ready(ctx context.Context) error {
 	if err == nil {
 		return nil
 	}
-	if s.ctx.Err() == nil && s.hasAllThatIsReachable() {
+	if s.ctx.Err() == nil && s.isUpToDate((*peer).isPending) {
 		return fmt.Errorf("replicate: no peer is ready and has data, and SetPeers has added one within the last %v: %w", settleTime, err)
 	}
 	errs := []error{fmt.Errorf("replicate: not caught up, with %d peers: %w", len(s.peers), err)}
@@ -68,6 +83,16 @@ func (s *Store[S]) Ready(ctx context.Context) error {
 		errs = append(errs, p.err)
 	}
 	return errors.Join(errs...)
+}
+
+// noteTimeout notes that a call to a node has timed out.
+func (s *Store[S]) noteTimeout(name string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p := s.findPeer(name); p != nil {
+		p.hasTimedOut = true
+		s.progress.Announce()
+	}
 }
 
 // The callers of the following methods hold mu.
@@ -79,33 +104,49 @@ func (s *Store[S]) isReady() bool {
 	case s.readiness.isFinal, s.isOnlyNode():
 		return true
 	}
-	return s.hasAllThatIsReachable() && s.readiness.hasSettled
+	// A provisional node may be serving, so a silent peer must not stop it for long.
+	return s.readiness.isProvisional && s.isUpToDate((*peer).isPendingAndNotSilent)
 }
 
 // updateReadiness keeps the conclusions that can no longer change, and wakes the calls that wait.
 func (s *Store[S]) updateReadiness() {
+	defer s.progress.Announce()
 	r := &s.readiness
-	isFounder := s.isOnlyNode() && s.stats.Updates > 0
-	hasSettledList := isFounder || !time.Now().Before(r.settlesAt)
-	if hasSettledList && (s.isOnlyNode() || s.hasAllThatIsReachable()) {
-		r.hasSettled, r.hasBasis = true, true
-		r.isFinal = r.isFinal || s.hasData()
+	if s.isOnlyNode() && s.stats.Updates > 0 {
+		r.isFounder = true
+		r.needsNoPeer = true
 	}
-	s.progress.Announce()
+	if s.isUnconfirmed() {
+		return
+	}
+	hasSettledList := r.isFounder || !time.Now().Before(r.settlesAt)
+	if hasSettledList && s.isOnlyNode() {
+		r.needsNoPeer = true
+	}
+	if s.isUpToDate((*peer).isPending) {
+		r.isProvisional = r.isProvisional || hasSettledList || r.hasLoadedData
+		r.isFinal = r.isFinal || hasSettledList && s.hasData()
+	}
 }
 
 // isOnlyNode tells the first node of a cluster from a new one that is cut off from its peers.
 func (s *Store[S]) isOnlyNode() bool { return s.alone || s.readiness.isFirst && len(s.peers) == 0 }
 
+// isUnconfirmed reports whether the node is alone only in Config.Peers, which may be a placeholder.
+func (s *Store[S]) isUnconfirmed() bool { return s.alone && !s.readiness.isFirst }
+
 // hasData reports whether this node has an update or a deletion.
 func (s *Store[S]) hasData() bool { return len(s.history.cursors) > 0 }
 
-// hasAllThatIsReachable reports whether this node has caught up with all peers that answer.
-func (s *Store[S]) hasAllThatIsReachable() bool {
-	for _, p := range s.peers {
-		if p.caughtUp.IsZero() && !errors.Is(p.err, errNoContact) {
-			return false
-		}
-	}
-	return s.readiness.hasBasis
+// isUpToDate reports whether this node has caught up with a peer or needs none, and awaits no other.
+func (s *Store[S]) isUpToDate(isAwaited func(*peer) bool) bool {
+	return (s.readiness.hasCaughtUp || s.readiness.needsNoPeer) && !slices.ContainsFunc(s.peers, isAwaited)
+}
+
+// isPending reports whether the node has neither caught up with the peer nor failed to contact it.
+func (p *peer) isPending() bool { return p.caughtUp.IsZero() && !errors.Is(p.err, errNoContact) }
+
+func (p *peer) isPendingAndNotSilent() bool {
+	isSilent := p.hasTimedOut && !p.hasShownCursors
+	return p.isPending() && !isSilent
 }

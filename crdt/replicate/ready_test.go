@@ -115,6 +115,118 @@ func TestNewNodeThatLosesItsPeersBeforeItHasTheDataIsNotReady(t *testing.T) {
 	}
 }
 
+func TestLateFirstListNeedsAPeerThatAnswers(t *testing.T) {
+	for _, start := range []func(sets, string){sets.startFromDisk, func(c sets, name string) { c.start(name) }} {
+		runSets(t, func(c sets) {
+			c.config.Peers, c.config.Cluster = []string{"a"}, "other"
+			c.start("a")
+			c.config.Peers, c.config.Cluster = []string{"b"}, "shop"
+			start(c, "b")
+			c.sleep(time.Minute)
+			c.True(c.nodes["b"].Status().Ready)
+			c.setPeers("a", "b")
+			c.ErrorContains(c.nodes["b"].Ready(c.within(time.Minute)), `cluster "other"`)
+		})
+	}
+}
+
+func TestNodeThatHasBeenAloneWaitsForDataThatAPeerHasShown(t *testing.T) {
+	for _, updatesFirst := range []bool{false, true} {
+		runSets(t, func(c sets) {
+			c.config.Peers, c.config.HistoryBytes = []string{"a"}, 1<<10
+			c.start("a")
+			c.add("a", "large", kilobytes(500)...)
+			c.config.Peers = []string{"b"}
+			c.start("b")
+			if updatesFirst {
+				c.add("b", "small", "tea")
+			} else {
+				c.setPeers("b")
+			}
+			c.sleep(time.Minute)
+			c.Link("a", "b").Set(sim.Faults{Bandwidth: 200_000})
+			c.setPeers("a", "b")
+			c.sleep(time.Second)
+			c.crash("a")
+			c.Error(c.nodes["b"].Ready(c.within(time.Minute)))
+		})
+	}
+}
+
+func TestRestartFromStoragesDoesNotWaitForTheListToSettle(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.Peers = nil
+		names := []string{"a", "b", "c"}
+		for _, name := range names {
+			c.startFromDisk(name)
+		}
+		c.setPeers(names...)
+		for _, name := range names {
+			c.NoError(c.nodes[name].Ready(c.within(100 * time.Millisecond)))
+			c.Equal(names, c.elements(name, "old"))
+		}
+	})
+}
+
+func TestSilentNewPeerMakesAReadyNodeUnreadyForOneTimeout(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.Peers = []string{"a", "b"}
+		c.start("a", "b", "c")
+		a := c.nodes["a"]
+		c.NoError(a.Ready(c.ctx))
+		c.Partition([]string{"a", "b"}, []string{"c"})
+		c.sleep(1500 * time.Millisecond)
+		c.NoError(a.SetPeers([]string{"a", "b", "c"}))
+		c.False(a.Status().Ready)
+		c.NoError(a.Ready(c.within(1001 * time.Millisecond)))
+	})
+}
+
+func TestFirstListWaitsForASilentPeerBeyondOneTimeout(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.Peers = nil
+		c.start("a", "b")
+		c.startFromDisk("c")
+		c.add("a", "cart", "milk")
+		c.Partition([]string{"a"}, []string{"b", "c"})
+		c.setPeers("a", "b", "c")
+		c.Error(c.nodes["c"].Ready(c.within(6 * time.Second)))
+		c.Heal()
+		c.NoError(c.nodes["c"].Ready(c.within(time.Minute)))
+		c.Equal([]string{"milk"}, c.elements("c", "cart"))
+	})
+}
+
+func TestFounderGainsAPeerWithoutWaitingForTheListToSettle(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.Peers = []string{"a"}
+		c.start("a")
+		c.add("a", "cart", "milk")
+		c.config.Peers = nil
+		c.start("b")
+		c.setPeers("a", "b")
+		c.NoError(c.nodes["b"].Ready(c.within(200 * time.Millisecond)))
+		c.True(c.nodes["a"].Status().Ready)
+	})
+}
+
+func TestFounderIsReadyAlthoughItsNewPeerIsDown(t *testing.T) {
+	for _, isConfirmed := range []bool{false, true} {
+		runSets(t, func(c sets) {
+			c.config.Peers = []string{"a"}
+			c.start("a")
+			if isConfirmed {
+				c.setPeers("a")
+			}
+			c.add("a", "cart", "milk")
+			c.NoError(c.Join("b").Close())
+			c.NoError(c.nodes["a"].SetPeers([]string{"a", "b"}))
+			c.True(!isConfirmed || c.nodes["a"].Status().Ready)
+			c.NoError(c.nodes["a"].Ready(c.within(100 * time.Millisecond)))
+		})
+	}
+}
+
 func TestCostOfAReplicaName(t *testing.T) {
 	runCluster(t, sim.Config{}, crdt.NewGCounter, func(c *cluster[*crdt.GCounter]) {
 		const name = "shop-web-7d4b9c8f6d-x2k9p"

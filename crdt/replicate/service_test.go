@@ -19,7 +19,7 @@ import (
 	"github.com/parley-go/parley/transport/sim"
 )
 
-// A service has pods without disks and with ever new names, wired to gossip as in the examples. It
+// A service has pods without disks and with ever new names, whose peers follow gossip. It
 // begins with one pod. In each rollout several pods start at once, and then the old ones leave.
 type service struct {
 	*sim.World
@@ -28,6 +28,8 @@ type service struct {
 	random  *rand.Rand
 	pods    []*pod
 	started int
+	// hasMinMembers selects the wiring of the example. Otherwise Config.Peers has only the pod.
+	hasMinMembers bool
 }
 
 type pod struct {
@@ -42,9 +44,10 @@ func (p *pod) close() {
 }
 
 func TestServiceOnGossipIsReadyOnlyWithItsData(t *testing.T) {
-	sim.Seeds(t, 8, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 12, func(t *testing.T, seed uint64) {
 		sim.Run(t, sim.Config{Seed: seed, Uneven: &sim.Uneven{MaxDelay: 100 * time.Millisecond}}, func(w *sim.World) {
 			s := &service{World: w, Assertions: require.New(w.T()), ctx: w.T().Context(), random: w.Rand("test")}
+			s.hasMinMembers = seed%12 > 8
 			defer func() {
 				for _, p := range s.pods {
 					p.close()
@@ -84,10 +87,17 @@ func (s *service) startPods(n int) {
 	}
 	var starts sync.WaitGroup
 	for _, t := range transports {
-		p := &pod{name: t.Local(), cluster: must(gossip.Start(gossip.Config{Transport: t, Seeds: seeds}))}
+		gossipConfig := gossip.Config{Transport: t, Seeds: seeds}
+		config := replicate.Config{Transport: t, Service: "test", HistoryBytes: 1 << 10}
+		if !s.hasMinMembers {
+			config.Peers = []string{t.Local()}
+		} else if mustHaveData {
+			gossipConfig.MinMembers = n + 1
+		}
+		p := &pod{name: t.Local(), cluster: must(gossip.Start(gossipConfig))}
 		s.pods = append(s.pods, p)
 		starts.Go(func() {
-			p.store = startStore(s.ctx, crdt.NewGCounter, replicate.Config{Transport: t, Service: "test", HistoryBytes: 1 << 10}, p.cluster)
+			p.store = startStore(s.ctx, crdt.NewGCounter, config, p.cluster)
 			if mustHaveData {
 				assert.NoError(s.T(), p.store.View(s.ctx, "first", func(*crdt.GCounter) {}), "%s is ready", p.name)
 			}
@@ -163,10 +173,12 @@ func (s *service) checkPod(p *pod, period string, want uint64) {
 }
 
 // startStore returns a Store that is ready, and whose peers follow gossip until the Store or the
-// cluster is closed. It does what the example of SetPeers shows.
+// cluster is closed. Without config.Peers, it does what the example of SetPeers shows.
 func startStore[S crdt.State[S]](ctx context.Context, newValue func(string) S, config replicate.Config, cluster *gossip.Cluster) *replicate.Store[S] {
 	check(cluster.Ready(ctx))
-	config.Peers = []string{config.Transport.Local()} // this node may be the only one
+	if config.Peers == nil {
+		config.Peers = namesOf(slices.Collect(cluster.Members()))
+	}
 	store := must(replicate.Start(newValue, config))
 	check(store.SetPeers(namesOf(slices.Collect(cluster.Members()))))
 	go func() {
@@ -180,9 +192,12 @@ func startStore[S crdt.State[S]](ctx context.Context, newValue func(string) S, c
 	return store
 }
 
-// The example has no Output, because it would wait 5 seconds of real time. It panics at any error.
-func TestExampleOfSetPeersRuns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { require.NotPanics(t, ExampleStore_SetPeers) })
+func TestExampleOfSetPeersDoesNotWaitForItsListToSettle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		ExampleStore_SetPeers()
+		require.Less(t, time.Since(began), 2*time.Second)
+	})
 }
 
 func TestRestartedSeedHasTheDataWhenItIsReady(t *testing.T) {
