@@ -76,10 +76,10 @@ func (l slowLog) Save(b raft.Batch) error {
 
 // log returns the log of a group. It is in memory, and lasts as long as the disk of the machine.
 func (p *process) log(group string) slowLog {
-	if p.disk == nil {
-		p.disk = map[string]*raft.MemoryStorage{}
+	if p.disk.logs == nil {
+		p.disk.logs = map[string]*raft.MemoryStorage{}
 	}
-	logs := p.disk.(map[string]*raft.MemoryStorage)
+	logs := p.disk.logs
 	if logs[group] == nil {
 		logs[group] = raft.NewMemoryStorage()
 	}
@@ -88,10 +88,10 @@ func (p *process) log(group string) slowLog {
 
 // wal is like log, with files.
 func (p *process) wal(group string) slowLog {
-	if p.disk == nil {
-		p.disk = p.c.directory()
+	if p.disk.dir == "" {
+		p.disk.dir = p.c.directory()
 	}
-	log := started(wal.Open(filepath.Join(p.disk.(string), group), wal.Config{}))
+	log := started(wal.Open(filepath.Join(p.disk.dir, group), wal.Config{}))
 	p.files = append(p.files, log)
 	return slowLog{log, p}
 }
