@@ -230,9 +230,10 @@ func (r *records) write(key string, record Record) (err error) {
 
 // An ownStorageError is a failed write of this node. If it ends a round of repair, its method tells
 // package diagnose that the peer is not the cause.
-type ownStorageError struct{ error }
+type ownStorageError struct{ err error }
 
-func (e ownStorageError) Unwrap() error { return e.error }
+func (e ownStorageError) Error() string { return e.err.Error() }
+func (e ownStorageError) Unwrap() error { return e.err }
 func (ownStorageError) OfOwnStorage()   {}
 
 // reportWrite keeps the result of a write for Status, logs the first of a series of

@@ -139,8 +139,9 @@ func pushback(err error, trailer metadata.MD) (wait time.Duration, ok bool) {
 }
 
 // A notSentError is the error of a call that did not reach a server.
-type notSentError struct{ error }
+type notSentError struct{ err error }
 
+func (e *notSentError) Error() string              { return e.err.Error() }
 func (e *notSentError) NotSent() bool              { return true }
-func (e *notSentError) GRPCStatus() *status.Status { return status.Convert(e.error) }
-func (e *notSentError) Unwrap() error              { return e.error }
+func (e *notSentError) GRPCStatus() *status.Status { return status.Convert(e.err) }
+func (e *notSentError) Unwrap() error              { return e.err }
