@@ -33,7 +33,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var update = flag.Bool("update", false, "write testdata/metrics.txt") // constant: set once
+var update = flag.Bool("update", false, "write testdata/metrics.txt and METRICS.md") // constant: set once
 
 // stats is a source whose Stats have a different number in each field.
 type stats[T any] struct{}
@@ -148,8 +148,8 @@ func (c connections) Balancers() iter.Seq2[string, *lb.Balancer] {
 	}
 }
 
-// The golden file has all metrics. Its numbers show which field each of them comes from.
-func TestAllMetrics(t *testing.T) {
+// filledCollector returns a collector with the sources of the golden file.
+func filledCollector(t *testing.T) *metrics.Collector {
 	keyed, err := breaker.NewKeyed[string](breaker.KeyedConfig{})
 	require.NoError(t, err)
 	require.NoError(t, keyed.Get("10.0.0.1:80").SetMode(breaker.ForceOpen))
@@ -164,8 +164,12 @@ func TestAllMetrics(t *testing.T) {
 		status[gossip.Status, struct{}]{}, subscription{}, fixedLog{},
 	))
 	require.NoError(t, c.Add("other", keyed, redisLimit{}, stats[breaker.AdaptiveStats]{}, connections{balancer}))
+	return c
+}
 
-	got := text(t, c)
+// The numbers in the golden file show which field each metric comes from.
+func TestAllMetrics(t *testing.T) {
+	got := text(t, filledCollector(t))
 	if *update {
 		require.NoError(t, os.WriteFile("testdata/metrics.txt", []byte(got), 0o600))
 	}

@@ -13,7 +13,8 @@
 //	prometheus.MustRegister(collector)
 //
 // The names of all metrics begin with parley_, and their label "name" is the name given to Add.
-// The file dashboard.json is a dashboard for Grafana with the metrics that explain an incident.
+// The file METRICS.md lists them. The file dashboard.json is a dashboard for Grafana with the metrics
+// that explain an incident.
 //
 // # Problems and alerts
 //
