@@ -80,7 +80,8 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 	flags.StringVar(&c.tokenFile, "token-file", "", "`file` with the secret that allows changes and backups through -admin")
 	flags.StringVar(&c.certs, "certs", "", "`folder` with the certificate of this node, from kv certify or parley certs")
 	flags.BoolVar(&c.insecure, "insecure", false, "use no TLS between nodes, instead of -certs: anyone on the network can then read and change all data")
-	flags.Var((*cli.Keyword)(&c.mode), "mode", "`mode` ap uses quorums, without a leader; mode cp uses Raft;\n"+
+	flags.Var((*cli.Keyword)(&c.mode), "mode", "`mode` ap uses quorums, without a leader; mode cp uses Raft; despite the names,\n"+
+		"both are CP: reads are linearizable, and a server without a majority refuses commands;\n"+
 		"must be the same on all nodes")
 	flags.IntVar(&c.replicas, "replicas", 3, "-mode ap: `number` of nodes that store each key; must be the same on all nodes")
 	flags.StringVar(&c.dir, "data", "", "`folder` for the data of this node; without it, -mode ap keeps the data in memory")
