@@ -162,7 +162,7 @@ func TestPackageVariablesAreConstant(t *testing.T) {
 				v := spec.(*ast.ValueSpec)
 				for _, id := range v.Names {
 					if f.path == "transport/sim/process.go" && id.Name == "process" {
-						continue // docs/simulation.md explains why
+						continue // the comment of that file explains why
 					}
 					if id.Name == "_" || strings.HasPrefix(id.Name, "Err") || strings.HasPrefix(id.Name, "err") || constantTable(g, v) {
 						continue

@@ -22,7 +22,7 @@
 //	GET  /v1/status  all that the page shows, as JSON
 //	POST /v1/...     changes, backups, exports and the contents of dead letters
 //
-// docs/admin.md describes the JSON and the command, and docs/problems.md each problem.
+// [docs/admin.md] describes the JSON and the command, and [docs/problems.md] each problem.
 // To serve the handler under a prefix, use
 // [http.StripPrefix] and a pattern that ends with a slash.
 //
@@ -42,4 +42,7 @@
 //
 // Each request asks all parts at the same time, and concurrent requests share the answers. A part that
 // does not answer is shown as a problem, and does not hide the others.
+//
+// [docs/admin.md]: https://github.com/parley-go/parley/blob/main/docs/admin.md
+// [docs/problems.md]: https://github.com/parley-go/parley/blob/main/docs/problems.md
 package admin

@@ -19,6 +19,22 @@ func unreachable(context.Context) (Profile, error) {
 	return Profile{}, errors.New("connection refused")
 }
 
+// Make each call of a service through its breaker.
+func Example() {
+	b, err := breaker.New(breaker.Config{Name: "profiles"})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	profile, err := breaker.Do(context.Background(), b, fetchProfile)
+	if errors.Is(err, breaker.ErrOpen) {
+		fmt.Println("the service is down, and was not called")
+		return
+	}
+	fmt.Println(profile, err)
+	// Output: {Ada} <nil>
+}
+
 func ExampleBreaker() {
 	b, err := breaker.New(breaker.Config{Name: "profiles", Consecutive: 3})
 	if err != nil {

@@ -65,7 +65,7 @@
 // but changing them panics. GSet, TwoPhaseSet and LWWSet need no name and can always be changed.
 //
 // [ErrNewerFormat] reports data from a newer version of this package. Keep such data.
-// docs/save-load-restart.md has complete code, also for clocks.
+// [docs/save-load-restart.md] has complete code, also for clocks.
 //
 // # Deltas
 //
@@ -133,4 +133,6 @@
 //     Invariants", 2015
 //   - Baquero, Almeida and Lerche, "The problem with embedded CRDT counters and a solution", 2016
 //   - Almeida, Shoker and Baquero, "Delta state replicated data types", 2018
+//
+// [docs/save-load-restart.md]: https://github.com/parley-go/parley/blob/main/docs/save-load-restart.md
 package crdt

@@ -52,7 +52,7 @@
 //   - Calls that your own side refuses, such as an open circuit breaker or a rate limit, go to
 //     the next backend. With [RoundTripper], so do requests that cannot connect, up to five
 //     times. Neither refused nor cancelled calls count as failures.
-//     docs/resilience.md shows the layers of a call in the right order.
+//     [docs/resilience.md] shows the layers of a call in the right order.
 //   - A backend that answers 429 is not ejected. LatencyAware, PowerOfTwo and LeastConnections
 //     send it few calls. The other policies keep their shares and keys.
 //   - If you use Pick, call [Pick.Done] after every call, even if the call panics. Otherwise it
@@ -62,4 +62,6 @@
 //   - A backend that joins or recovers gets few calls at first. See Config.SlowStart.
 //   - Each Balancer learns only from its own calls. Clients do not share what they know.
 //   - Pick and Done take well below a microsecond and do not allocate.
+//
+// [docs/resilience.md]: https://github.com/parley-go/parley/blob/main/docs/resilience.md
 package lb

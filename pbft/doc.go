@@ -52,7 +52,7 @@
 // backup or from a part of a damaged log, because it could vote twice. Give it an empty disk.
 // raft.Recover is not for this package.
 //
-// docs/pbft-operations.md says how to upgrade the state machine, withdraw a client's key, choose
+// [docs/pbft-operations.md] says how to upgrade the state machine, withdraw a client's key, choose
 // the checkpoint period, and move to new members after the loss of a key or of too many disks.
 //
 // A primary chooses the order of commands, and it stays if it is just fast enough. So a faulty one
@@ -67,4 +67,6 @@
 // # Sources
 //
 // Castro and Liskov, "Practical Byzantine Fault Tolerance", 1999.
+//
+// [docs/pbft-operations.md]: https://github.com/parley-go/parley/blob/main/docs/pbft-operations.md
 package pbft

@@ -27,7 +27,7 @@
 //   - Package pubsub/jetstream if messages must survive the loss of a machine.
 //
 // The last three are a [Broker], so code that takes that interface works with each. They are
-// also an [Admin]. docs/queues.md explains how to operate them.
+// also an [Admin]. [docs/queues.md] explains how to operate them.
 // Package pubsub/kafka runs the same [Handler] on the topics of an existing Kafka.
 //
 // # Groups
@@ -56,4 +56,6 @@
 // that a group has not settled, so delete the groups that you no longer use.
 //
 // Leasing single messages follows the share groups of Kafka (KIP-932) and NATS JetStream.
+//
+// [docs/queues.md]: https://github.com/parley-go/parley/blob/main/docs/queues.md
 package pubsub

@@ -66,10 +66,13 @@
 //   - If W or more replicas of a key have lost their data, or a node has run with an old
 //     disk, a disk that returns later keeps all values that the cluster may have lost.
 //     Some of these may be values that were deleted meanwhile.
-//   - Alert on Status.Err. See docs/quorum-operations.md for backups and changes.
+//   - Alert on Status.Err. See [docs/quorum-operations.md] for backups and changes.
 //   - There are no transactions over several keys. Values have at most [MaxValue] bytes.
 //
 // The algorithm is ABD (Attiya, Bar-Noy and Dolev, "Sharing Memory Robustly in
 // Message-Passing Systems", 1995) with several writers (Lynch and Shvartsman,
-// 1997). docs/quorum-design.md gives the reasons for the design.
+// 1997). [docs/quorum-design.md] gives the reasons for the design.
+//
+// [docs/quorum-design.md]: https://github.com/parley-go/parley/blob/main/docs/quorum-design.md
+// [docs/quorum-operations.md]: https://github.com/parley-go/parley/blob/main/docs/quorum-operations.md
 package quorum

@@ -52,8 +52,7 @@ func (e Epoch) check(field string, r, w int) error {
 // Keys are unavailable while too many of their new owners are down.
 // To take back a change whose keys are still being copied, call Reconfigure with a higher
 // number and the old nodes, or with any nodes that leave out a joining node that is down.
-// The earlier call then fails with [ErrEpoch]. While a member still runs release 2, start an
-// empty node with the name of the missing one instead.
+// The earlier call then fails with [ErrEpoch].
 //
 // With [Siblings], a node that is unreachable while it is removed may have the only copy of
 // a write. It hands the write over if it returns within Config.TombstoneLifetime, or when it

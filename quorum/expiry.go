@@ -26,7 +26,7 @@ var (
 // up to a quarter more, or later if a member is down. A deadline after 2115 means never.
 //
 // Errors: those of Put, and [errors.ErrUnsupported] if nothing was written because a member may
-// not keep deadlines: it runs release 2, its Storage has no method KeepsExpires, or no node has
+// not keep deadlines: it is not upgraded yet, its Storage has no method KeepsExpires, or no node has
 // heard from it since it was upgraded.
 func (s *Store) PutUntil(ctx context.Context, key string, value []byte, deadline time.Time, version Version, write ...Write) (Version, error) {
 	if deadline.IsZero() {

@@ -95,7 +95,7 @@ type PeerStatus struct {
 	Failure          string  // what is wrong with the Storage or the clock of the peer, as last reported; otherwise empty
 
 	// ClockOffset is how far the clock of the peer is ahead of that of this node, without what the
-	// round trip leaves uncertain. ClockKnown is false if the peer does not answer or runs release 3 or older.
+	// round trip leaves uncertain. ClockKnown is false if the peer does not answer that question.
 	ClockOffset time.Duration
 	ClockKnown  bool
 	Release     string // the version of this library on the peer; empty unless ClockKnown

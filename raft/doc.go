@@ -70,11 +70,13 @@
 // the machine: it has forgotten what it promised since.
 //
 // If a majority is lost for good, use [Recover] or [Config.Backup]. The steps for these and
-// other tasks are in docs/raft-operations.md.
+// other tasks are in [docs/raft-operations.md].
 //
 // # The protocol
 //
 // Package raft/core contains the algorithm without goroutines, clocks and I/O. Use it to
 // run Raft in your own event loop. The source is Ongaro's dissertation, "Consensus:
 // Bridging Theory and Practice" (Stanford, 2014).
+//
+// [docs/raft-operations.md]: https://github.com/parley-go/parley/blob/main/docs/raft-operations.md
 package raft

@@ -4,23 +4,23 @@ import "github.com/parley-go/parley/raft/core"
 
 // These types are defined in package raft/core. A Storage uses them.
 type (
-	// An Entry is one entry of the replicated log.
+	// An Entry is one entry of the replicated log. See [core.Entry].
 	Entry = core.Entry
-	// An EntryKind says what an Entry contains.
+	// An EntryKind says what an Entry contains. See [core.EntryKind].
 	EntryKind = core.EntryKind
-	// HardState is the state that a node must save before it answers a message.
+	// HardState is the state that a node must save before it answers a message. See [core.HardState].
 	HardState = core.HardState
-	// A Membership names the nodes of a group.
+	// A Membership names the nodes of a group. See [core.Membership].
 	Membership = core.Membership
-	// State is everything that a Storage has saved.
+	// State is everything that a Storage has saved. See [core.State].
 	State = core.State
-	// A Batch is what a Storage has to save in one step.
+	// A Batch is what a Storage has to save in one step. See [core.Batch].
 	Batch = core.Batch
-	// SnapshotInfo describes a snapshot.
+	// SnapshotInfo describes a snapshot. See [core.SnapshotInfo].
 	SnapshotInfo = core.SnapshotInfo
-	// A Registry lists the disks whose votes and acknowledgements count toward a majority.
+	// A Registry lists the disks whose votes and acknowledgements count toward a majority. See [core.Registry].
 	Registry = core.Registry
-	// A Disk is an entry of a Registry: a node and the id of its storage.
+	// A Disk is an entry of a Registry: a node and the id of its storage. See [core.Disk].
 	Disk = core.Disk
 )
 

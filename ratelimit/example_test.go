@@ -15,6 +15,17 @@ import (
 // noon is the time that the examples pass to the limiters, so that they need not sleep.
 var noon = time.Date(2026, 1, 1, 12, 0, 0, 0, time.UTC)
 
+// Allow five logins an hour, and two of them at once.
+func Example() {
+	logins, err := ratelimit.New(ratelimit.Per(5, time.Hour), 2)
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	fmt.Println(logins.Allow(), logins.Allow(), logins.Allow())
+	// Output: true true false
+}
+
 func ExampleLimiter() {
 	l, err := ratelimit.New(ratelimit.Per(10, time.Second), 3)
 	if err != nil {

@@ -1,11 +1,16 @@
 // Package retry makes failed calls again, and keeps these retries from overloading the
 // service that they go to.
 //
-//	profile, err := retry.Do(ctx, retry.Policy{}, func(ctx context.Context) (Profile, error) {
-//		return client.Profile(ctx, id)
+//	policy := retry.Policy{Attempts: 5, Backoff: retry.Exponential{Initial: 50 * time.Millisecond, Max: 2 * time.Second}}
+//	profile, err := retry.Do(ctx, policy, func(ctx context.Context) (Profile, error) {
+//		profile, err := client.Profile(ctx, id)
+//		if errors.Is(err, ErrNoSuchUser) {
+//			return Profile{}, retry.Permanent(err) // another attempt cannot help
+//		}
+//		return profile, err
 //	})
 //
-// For an http.Client, set its Transport:
+// The zero Policy makes three attempts. For an http.Client, set its Transport:
 //
 //	client := &http.Client{Transport: retry.RoundTripper(retry.Policy{}, nil)}
 //
@@ -38,9 +43,10 @@
 // attempt. The error is then an [ExhaustedError] with the last error and the reason.
 //
 // Retry in one layer only. If a service and its client both make three attempts, one
-// request can cause nine calls. To combine retries with a circuit breaker or a rate limit,
-// put these inside the retries. An open breaker then ends the retries at once, and a rate
-// limit says how long to wait.
+// request can cause nine calls. Put a circuit breaker inside the retries, so that an open
+// breaker ends them at once. Put a rate limit outside of them, so that a request waits only
+// once. If the service also counts repeated attempts toward its limit, put the rate limit
+// inside, where it tells the retries how long to wait.
 //
 // A Deduplicator keeps responses in the memory of one process. If a service has several
 // servers, give them a shared [Store], such as that of package retry/redis. Otherwise a

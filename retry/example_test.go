@@ -25,6 +25,25 @@ func failsTwice() func(context.Context) (string, error) {
 	}
 }
 
+// Make up to five attempts with growing waits, unless an error is permanent.
+func Example() {
+	errNoSuchUser := errors.New("no such user")
+	answers := []error{errors.New("connection refused"), errNoSuchUser, nil}
+	policy := retry.Policy{Attempts: 5, Backoff: retry.Exponential{Initial: 10 * time.Millisecond, Max: time.Second}}
+
+	calls := 0
+	err := retry.Run(context.Background(), policy, func(context.Context) error {
+		err := answers[calls]
+		calls++
+		if errors.Is(err, errNoSuchUser) {
+			return retry.Permanent(err)
+		}
+		return err
+	})
+	fmt.Println(calls, "calls:", err)
+	// Output: 2 calls: no such user
+}
+
 func ExampleDo() {
 	value, err := retry.Do(context.Background(), retry.Policy{}, failsTwice())
 	if err != nil {

@@ -39,11 +39,13 @@ import (
 // If the server sends Retry-After, the client waits that long plus the back-off of the
 // policy. If it sends grpc-retry-pushback-ms, the client waits exactly that long, or
 // does not try again if the value is negative. Within lb.AvoidTried, the client goes on to
-// another backend instead of waiting; docs/resilience.md has the details.
+// another backend instead of waiting; [docs/resilience.md] has the details.
 //
 // Policy.AttemptTimeout ends when the header of the response has arrived. It does not
 // limit the time to read the body. If the policy is invalid, every request fails with
 // that error.
+//
+// [docs/resilience.md]: https://github.com/parley-go/parley/blob/main/docs/resilience.md
 func RoundTripper(p Policy, next http.RoundTripper) http.RoundTripper {
 	return &retryTransport{httpwrap.NewNext(next), p}
 }

@@ -40,8 +40,8 @@
 // # What to know
 //
 //   - All processes with the same nodes and the same Config agree on the owner of
-//     every key. The order in which nodes joined does not matter. Owners will not
-//     change within a major version of this module.
+//     every key. The order in which nodes joined does not matter. Later versions
+//     of this module keep the owners.
 //   - Shares are not exactly equal. With the default Config and 100 equal nodes,
 //     the busiest node has about 15% more keys than the average.
 //   - A Range and a Directory can be saved. For the other partitioners, save the nodes.

@@ -38,6 +38,9 @@
 //   - A topic remembers a pubsub.ID for 2 min by default. See Config.DuplicateWindow.
 //   - Config.GroupMaxBytes limits the size of dead letters, not their number.
 //
-// docs/jetstream.md has more on the speed of a group, accounts, leaf nodes and plain NATS clients.
-// docs/upgrading.md has the steps for groups of release 2.
+// [docs/jetstream.md] has more on the speed of a group, accounts, leaf nodes and plain NATS clients.
+// [docs/upgrading-old.md] has the steps for groups of release 2.
+//
+// [docs/jetstream.md]: https://github.com/parley-go/parley/blob/main/docs/jetstream.md
+// [docs/upgrading-old.md]: https://github.com/parley-go/parley/blob/main/docs/upgrading-old.md
 package jetstream

@@ -28,8 +28,10 @@
 // all calls fail with quorum.ErrCorrupt until the file is opened again.
 //
 // If the file was cut short or its root is damaged, Open returns quorum.ErrCorrupt and
-// changes nothing. docs/quorum-operations.md says how to replace it.
+// changes nothing. [docs/quorum-operations.md] says how to replace it.
 //
 // The file is a database of go.etcd.io/bbolt. It cannot be moved to a machine with another
 // byte order, and is limited to 2 GiB on 32-bit systems.
+//
+// [docs/quorum-operations.md]: https://github.com/parley-go/parley/blob/main/docs/quorum-operations.md
 package bolt

@@ -27,7 +27,7 @@
 //	}
 //
 // gRPC, pgx, go-redis and other clients have an option like http.Transport.DialContext. The
-// examples in docs/simulation.md use them. Services that use transport.Transport get a
+// examples in [docs/simulation.md] use them. Services that use transport.Transport get a
 // [Transport], which implements it.
 //
 // # Faults
@@ -63,7 +63,7 @@
 // network does, what [World.Rand] returns, and the random numbers that this library draws by
 // default. It does not decide what Go leaves open: which case of a select runs if several are
 // ready, which of two goroutines runs first if their timers fire at the same instant, and
-// what math/rand and crypto/rand return. docs/simulation.md shows how to avoid that.
+// what math/rand and crypto/rand return. [docs/simulation.md] shows how to avoid that.
 //
 // # What to know
 //
@@ -79,4 +79,6 @@
 //
 // In a test binary that imports this package, Go's own resolver looks up names, also outside
 // of a World, as with GODEBUG=netdns=go.
+//
+// [docs/simulation.md]: https://github.com/parley-go/parley/blob/main/docs/simulation.md
 package sim

@@ -17,8 +17,15 @@ import (
 // clients use to look up names. This file replaces both when the process starts. A goroutine
 // that does not run in a World gets the numbers of the standard library and the addresses of
 // the real network.
+//
+// A seed has to repeat a failure also if the tested service uses retry, breaker or lb with their
+// defaults. And gRPC, pgx and go-redis look up names with net.DefaultResolver, whatever function
+// they dial with.
+//
+// Only one World runs at a time, because the resolver shares the look-ups of one name between all
+// goroutines, and Go ends a process in which one synctest bubble uses a channel of another.
 
-// process has the World that runs now. docs/simulation.md explains why it is a package variable.
+// process has the World that runs now. It is a package variable, because the defaults are.
 var process struct {
 	turn        sync.Mutex // held while a World runs
 	world       atomic.Pointer[World]

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// This test follows "Nodes on Pebble" of docs/quorum-operations.md. It operates examples/kv, so that this
+// This test follows the steps for Pebble in docs/quorum-operations.md. It operates examples/kv, so that this
 // module does not depend on Pebble.
 
 // kvCommand returns the command of a node of the kind "kv".
