@@ -123,8 +123,8 @@ type EjectionConfig struct {
 	// up to 1. One backend can always be ejected, unless it is the only one. All backends of a
 	// priority can be ejected if each has failed Consecutive calls in a row and there are
 	// backups. A backend that accepts no connections is ejected even if MaxShare is reached, but
-	// then only for the time For, and not while a service without backups or other zones is down
-	// as a whole. Default 0.3.
+	// then only for the time For, and not while a service without backups, other zones or unequal
+	// weights is down as a whole. Default 0.3.
 	MaxShare float64
 
 	// SuccessRate applies if SuccessRateDrop is not set.

@@ -188,13 +188,13 @@ func (b *Balancer) hasAlternativeTo(be *backend) bool {
 	return isLast
 }
 
-// prefersSomeBackends reports whether the backends differ in priority, or only some are in this client's
-// zone. An outage ejects the preferred ones first. Without panic mode, the others would then keep all
-// calls after the outage.
+// prefersSomeBackends reports whether the backends differ in priority or weight, or only some are in
+// this client's zone. An outage ejects the preferred ones first. Without panic mode, the others would
+// then keep all calls after the outage.
 func (b *Balancer) prefersSomeBackends() bool {
 	first := b.order[0]
 	return slices.ContainsFunc(b.order, func(be *backend) bool {
-		return be.priority() != first.priority() || b.isLocal(be) != b.isLocal(first)
+		return be.priority() != first.priority() || b.weight(be) != b.weight(first) || b.isLocal(be) != b.isLocal(first)
 	})
 }
 

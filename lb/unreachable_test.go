@@ -343,6 +343,17 @@ func TestPreferredBackendsGetCallsRightAfterAnOutage(t *testing.T) {
 	}
 }
 
+func TestHeavyBackendGetsCallsRightAfterAnOutage(t *testing.T) {
+	all := backends(3)
+	all[0].Weight, all[1].Weight, all[2].Weight = 8, 1, 1
+	b := newBalancer(t, lb.Config{Policy: lb.Weighted{}, Now: newClock().now, Seed: 1}, all...)
+	for range 150 {
+		p := pick(t, b, lb.Request{})
+		p.Done(errNoRoute)
+	}
+	require.InDelta(t, 80, countCalls(t, b, 100)["b0"], 2)
+}
+
 // The policy sends all calls to one backend, so no call shows that the last one has recovered.
 func TestEjectionReachesABackendThatWasUnreachableLongAgo(t *testing.T) {
 	target := "b2"
