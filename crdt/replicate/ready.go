@@ -32,7 +32,7 @@ type readiness struct {
 	hasLoadedData bool // from the Storage
 	isFounder     bool // the node has made an update as the only node
 	isFirst       bool // the node was alone in Config.Peers and in its first list, and no peer has shown data
-	needsNoPeer   bool // the node is a founder or was alone with a settled list, and no peer has shown data
+	needsNoPeer   bool // the node is a founder or was alone with a settled list, and no peer has been ahead of it
 	hasCaughtUp   bool // with any peer
 	settlesAt     time.Time
 }
@@ -42,9 +42,9 @@ func (r *readiness) noteCaughtUp(peerIsReady bool) {
 	r.isFinal = r.isFinal || peerIsReady
 }
 
-func (r *readiness) notePeerWithData() {
+func (r *readiness) notePeerWithData(peerIsAhead bool) {
 	r.isFirst = false
-	r.needsNoPeer = false
+	r.needsNoPeer = r.needsNoPeer && !peerIsAhead
 }
 
 // Ready waits until this node has caught up with a peer that is ready itself and has data. If there

@@ -265,3 +265,19 @@ func TestFirstCopyCostsTheSameForEachValue(t *testing.T) {
 	t.Logf("bytes allocated for each value: %.0f with few, %.0f with many", few, many)
 	require.Less(t, many, 1.1*few)
 }
+
+func TestFounderIsReadyAlthoughItsPeerDiesDuringTheFirstComparison(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.Peers = []string{"a"}
+		c.start("a")
+		c.add("a", "cart", "milk")
+		c.start("b")
+		c.sleep(time.Second)
+		c.Equal([]string{"milk"}, c.elements("b", "cart"))
+		c.Link("a", "b").Set(sim.Faults{Delay: sim.Constant(100 * time.Millisecond)})
+		c.NoError(c.nodes["a"].SetPeers([]string{"a", "b"}))
+		c.sleep(150 * time.Millisecond) // b has shown its cursors, which are those of a
+		c.crash("b")
+		c.NoError(c.nodes["a"].Ready(c.within(5 * time.Minute)))
+	})
+}
