@@ -23,6 +23,10 @@ type Parts struct {
 	Disk   disk.Tree
 	Space  func(dir string) (disk.Space, error) // of the disk that has dir
 	Now    func() time.Time                     // for dates; deadlines and durations use time.Now
+
+	// Interceptor is nil unless package servertest has set it. Package server declares its interface,
+	// which needs types of a higher layer.
+	Interceptor any
 }
 
 // Of returns the parts of m. They are those of the real machine if m is nil.

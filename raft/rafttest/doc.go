@@ -1,4 +1,10 @@
-// Package rafttest tests implementations of raft.Storage.
+// Package rafttest tests implementations of raft.StateMachine and raft.Storage.
+//
+// [Machine] tests a state machine without a cluster, and shrinks a failure to a few commands:
+//
+//	sim.Seeds(t, 15, rafttest.Machine[*Ledger]{New: NewLedger, Command: randomCommand, Check: (*Ledger).Audit}.Run)
+//
+// [Run] tests a Storage:
 //
 //	func TestStorage(t *testing.T) {
 //		rafttest.Run(t, func(dir string) (raft.Storage, error) {

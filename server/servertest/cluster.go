@@ -25,6 +25,7 @@ type cluster struct {
 	rand      *rand.Rand // of the present round
 	log       *journal
 	load      *workload
+	checker   *checker
 	authority *authority
 	startNode func(server.Config) (Node, error)
 
@@ -54,14 +55,15 @@ func (h *host) String() string { return h.name }
 func (h *host) process() *process { return h.supervisor.process() }
 
 func newCluster(w *sim.World, log *journal, certificates string, start func(server.Config) (Node, error)) *cluster {
+	checker := newChecker(log)
 	c := &cluster{
 		world: w, rand: w.Rand("shape"), log: log, startNode: start,
-		load: newWorkload(w, log), authority: newAuthority(w.T(), certificates),
+		checker: checker, load: newWorkload(w, log, checker), authority: newAuthority(w.T(), certificates),
 	}
 	for i := range hostCount {
 		// With equal clocks the leader would win every slot of the job, which hides faults.
 		h := &host{name: fmt.Sprint("n", i+1), clockError: randomDuration(c.rand, 50*time.Millisecond)}
-		h.supervisor = supervisor{world: w, log: log, name: h.name}
+		h.supervisor = supervisor{world: w, log: log, checker: checker, name: h.name}
 		c.hosts = append(c.hosts, h)
 		_ = w.Join(h.name).Close() // faults may name only nodes that have joined; the error is always nil
 		w.SetClock(h.name, h.clockError)
@@ -124,6 +126,7 @@ func (c *cluster) terminate(h *host) {
 // close ends all that the run has started.
 func (c *cluster) close() {
 	c.load.stop()
+	c.checker.close()
 	for _, h := range c.hosts {
 		h.supervisor.crash()
 	}

@@ -2,6 +2,7 @@ package servertest
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -16,7 +17,8 @@ type journal struct {
 
 	mu      sync.Mutex
 	actions []string
-	broken  rule // empty if none is
+	broken  rule     // empty if none is
+	omitted []string // what the run has not checked, and why
 }
 
 // notef adds an action, unless a rule is broken already.
@@ -37,6 +39,21 @@ func (j *journal) failf(broken rule, format string, args ...any) {
 		j.actions = append(j.actions, j.line(format, args))
 		j.broken = broken
 	}
+}
+
+// omit records once that the run leaves out a check.
+func (j *journal) omit(what string) {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	if !slices.Contains(j.omitted, what) {
+		j.omitted = append(j.omitted, what)
+	}
+}
+
+func (j *journal) omissions() []string {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	return slices.Clone(j.omitted)
 }
 
 func (j *journal) line(format string, args []any) string {
@@ -61,9 +78,12 @@ func (j *journal) failure() string {
 }
 
 // report fails the test if a rule is broken. It also logs the actions if the test has failed for
-// another reason.
+// another reason, and always the checks that the run has left out.
 func (j *journal) report(t *testing.T) {
 	t.Helper()
+	for _, what := range j.omissions() {
+		t.Log("servertest: " + what)
+	}
 	if failure := j.failure(); failure != "" {
 		t.Error(failure)
 	} else if t.Failed() {

@@ -20,7 +20,7 @@ import (
 func withMistake(change func(node *servertest.Node, keys *keySet)) func(server.Config) (servertest.Node, error) {
 	return func(config server.Config) (servertest.Node, error) {
 		keys := newKeySet()
-		node, err := startWith(config, keys)
+		node, err := startKeySet(config, keys)
 		if err == nil {
 			change(&node, keys)
 		}

@@ -211,6 +211,7 @@ func (c *cluster) recoverIfLost() {
 	}
 	time.Sleep(10 * time.Second) // the TTL of the leases
 	c.load.forgetAcknowledged()
+	c.checker.history.Store(newHistory()) // an index can now get another command
 	c.voters, c.majorityLost = nil, false
 	for _, h := range others {
 		c.world.Wipe(h.name)

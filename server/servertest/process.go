@@ -26,6 +26,7 @@ func groups() []string { return []string{stateGroup, leaseGroup} }
 type process struct {
 	Node
 	machine *sim.Transport
+	replica *replica
 }
 
 func (p *process) String() string { return p.machine.Local() }

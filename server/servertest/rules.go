@@ -26,6 +26,9 @@ const (
 	ruleStop       rule = "invariant 5: a stop that can-stop allows does no harm, and no node exits without a fault of its own"
 	ruleNamed      rule = "invariant 6: a status names a lasting fault, and advises no needless recovery"
 	ruleHealing    rule = "invariant 7: after the faults the cluster heals, and all nodes have exactly the acknowledged writes"
+	ruleReplicas   rule = "invariant 8: the same commands give the same results and states, also after a snapshot"
+	ruleOwn        rule = "invariant 9: Do and Check of the service return no error"
+	ruleLog        rule = "invariant 10: Parley gives all nodes the same commands in the same order"
 )
 
 const (
@@ -210,19 +213,16 @@ func (c *cluster) checkData() {
 		c.failf(ruleHealing, "%v", err)
 		return
 	}
-	acknowledged, dropped := c.load.outcomes()
-	if err := c.readAll(acknowledged, true); err != nil {
-		c.failf(ruleHealing, "an acknowledged key: %v", err)
-	}
-	if err := c.readAll(dropped, false); err != nil {
-		c.failf(ruleHealing, "a key whose write has returned raft.ErrDropped: %v", err)
+	if err := c.checkKeys(); err != nil {
+		c.failf(ruleHealing, "the keys cannot be read: %v", err)
 	}
 }
 
+// compareBackups returns an error unless all members have the same state and the same sessions.
 func (c *cluster) compareBackups() error {
-	members := c.members()
-	var first []byte
-	for i, h := range members {
+	var first *process
+	var firstBackup []byte
+	for _, h := range c.members() {
 		p := h.process()
 		if p == nil {
 			return fmt.Errorf("%v does not run", h)
@@ -231,35 +231,61 @@ func (c *cluster) compareBackups() error {
 		switch {
 		case err != nil:
 			return fmt.Errorf("the backup of %v fails: %w", h, err)
-		case i == 0:
-			first = backup
-		case !bytes.Equal(backup, first):
-			return fmt.Errorf("the backups of %v and %v differ, with %d and %d bytes: either their states differ, or Snapshot does not sort",
-				members[0], h, len(first), len(backup))
+		case first == nil:
+			first, firstBackup = p, backup
+		case !bytes.Equal(backup, firstBackup):
+			if why := c.checker.explainBackups(first.replica, p.replica); why != "" {
+				return fmt.Errorf("the backups of %v and %v differ: %s", first, p, why)
+			}
 		}
 	}
 	return nil
 }
 
-// readAll returns an error unless a member finds all keys, or none of them.
-func (c *cluster) readAll(keys []string, wanted bool) error {
+// checkKeys checks that a member finds all acknowledged keys and no dropped one. It returns the error
+// of a read that fails.
+func (c *cluster) checkKeys() error {
 	h := c.members()[0]
 	p := h.process()
 	if p == nil {
 		return fmt.Errorf("%v does not run", h)
 	}
+	acknowledged, dropped := c.load.outcomes()
+	missing, err := findKey(p, acknowledged, false)
+	if missing != "" {
+		c.log.failf(ruleHealing, "an acknowledged key is lost, or stored twice: a read of %s on %v returns false\n%s",
+			missing, p, c.checker.explainMissing(missing))
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	stored, err := findKey(p, dropped, true)
+	if stored != "" {
+		c.log.failf(ruleHealing, "a key whose write has returned raft.ErrDropped is stored: a read of %s on %v returns true\n%s",
+			stored, p, c.checker.explainStored(stored))
+		return nil
+	}
+	return err
+}
+
+// findKey reads all keys, and returns the first one for which Read gives this answer, if there is one.
+func findKey(p *process, keys []string, answer bool) (string, error) {
+	matches := make([]bool, len(keys))
 	var reads errgroup.Group
 	reads.SetLimit(32) // concurrent reads share their messages
-	for _, key := range keys {
+	for i, key := range keys {
 		reads.Go(func() error {
 			return p.call(requestTimeout, func(ctx context.Context, p *process) error {
 				found, err := p.Read(ctx, key)
-				if err == nil && found != wanted {
-					return fmt.Errorf("a read of %s on %v returns %v", key, p, found)
-				}
+				matches[i] = err == nil && found == answer && p.alive()
 				return err
 			})
 		})
 	}
-	return reads.Wait()
+	err := reads.Wait()
+	if i := slices.Index(matches, true); i >= 0 {
+		return keys[i], err
+	}
+	return "", err
 }

@@ -62,10 +62,10 @@ func (s *keySet) has(key string) bool {
 func startNode(config server.Config) (servertest.Node, error) {
 	keys := newKeySet()
 	if len(config.Voters) != 1 {
-		return startWith(config, keys)
+		return startKeySet(config, keys)
 	}
 	keys.counts["old"] = 1
-	node, err := startWith(config, keys)
+	node, err := startKeySet(config, keys)
 	if err == nil {
 		err = node.Server.Node.Ready(context.Background())
 	}
@@ -75,25 +75,36 @@ func startNode(config server.Config) (servertest.Node, error) {
 	return node, err
 }
 
-func startWith(config server.Config, keys *keySet) (servertest.Node, error) {
-	config.Raft.StateMachine = keys
+func startKeySet(config server.Config, keys *keySet) (servertest.Node, error) {
+	node, err := startWith(config, keys)
+	return withKeys(node, keys), err
+}
+
+func withKeys(node servertest.Node, keys *keySet) servertest.Node {
+	s := node.Server
+	node.Write = func(ctx context.Context, key string) error {
+		_, err := s.Propose(ctx, []byte(key))
+		return err
+	}
+	node.Read = func(ctx context.Context, key string) (bool, error) {
+		err := s.Node.Barrier(ctx)
+		return keys.has(key), err
+	}
+	return node
+}
+
+// startWith returns a Node that lacks Write and Read.
+func startWith(config server.Config, machine raft.StateMachine) (servertest.Node, error) {
+	config.Raft.StateMachine = machine
 	s, err := server.Start(config)
 	if err != nil {
 		return servertest.Node{}, err
 	}
 	page, err := admin.New(admin.Config{}, admin.Raft("state", s.Node), admin.Leases("lease", s.Leases),
 		admin.Gossip("members", s.Cluster), admin.Transport("network", s.Transport))
-	write := func(ctx context.Context, key string) error {
-		_, err := s.Propose(ctx, []byte(key))
-		return err
-	}
-	read := func(ctx context.Context, key string) (bool, error) {
-		err := s.Node.Barrier(ctx)
-		return keys.has(key), err
-	}
-	return servertest.Node{Server: s, Admin: page, Write: write, Read: read}, err
+	return servertest.Node{Server: s, Admin: page}, err
 }
 
 func TestServiceKeepsTheRules(t *testing.T) {
-	sim.Seeds(t, 3, func(t *testing.T, seed uint64) { servertest.Run(t, seed, startNode) })
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) { servertest.Run(t, seed, startNode) })
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/transport/sim"
 )
@@ -27,18 +28,20 @@ type program struct {
 // A supervisor runs the node of one host, and restarts it when it exits, as systemd does. One
 // goroutine at a time starts and stops it. The other methods are safe for concurrent use.
 type supervisor struct {
-	world *sim.World
-	log   *journal
-	name  string
+	world   *sim.World
+	log     *journal
+	checker *checker
+	name    string
 
 	sigterm context.CancelFunc // nil unless the supervisor is started
 	stopped chan struct{}      // closed when the node has ended after sigterm
 
-	mu       sync.Mutex
-	machine  *sim.Transport // of the latest process
-	running  *process       // the latest process, once it has started
-	mayExit  bool
-	lastExit error
+	mu           sync.Mutex
+	machine      *sim.Transport // of the latest process
+	running      *process       // the latest process, once it has started
+	mayExit      bool
+	tasksMayFail bool // the node may exit, unless a group has failed
+	lastExit     error
 }
 
 func (s *supervisor) started() bool { return s.sigterm != nil }
@@ -81,12 +84,19 @@ func (s *supervisor) runOnce(ctx context.Context, p program) (exited bool) {
 func (s *supervisor) serve(ctx context.Context, p program, machine *sim.Transport) error {
 	config := p.config
 	config.Machine, config.Logger = machine, slog.New(slog.DiscardHandler)
+	history := s.checker.history.Load()
 	if p.backup != nil {
 		config.Raft.Backup = bytes.NewReader(p.backup)
+		history = newHistory() // the node may start a group of its own
 	}
+	intercepted := intercept(machine, s.checker, history)
 	node, err := p.start(config)
 	if err == nil {
 		err = node.check()
+	}
+	var watched *replica
+	if err == nil {
+		watched, err = intercepted.watch(node)
 	}
 	if err != nil {
 		if node.Server != nil {
@@ -94,7 +104,7 @@ func (s *supervisor) serve(ctx context.Context, p program, machine *sim.Transpor
 		}
 		return fmt.Errorf("it cannot start: %w", err)
 	}
-	running := &process{Node: node, machine: machine}
+	running := &process{Node: node, machine: machine, replica: watched}
 	s.mu.Lock()
 	if s.machine == machine { // otherwise the node has crashed during its start
 		s.running = running
@@ -111,7 +121,7 @@ func (s *supervisor) noteExit(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	case !s.mayExit:
+	case !s.mayExit && (!s.tasksMayFail || errors.Is(err, raft.ErrFailed)):
 		s.log.failf(ruleStop, "%s exits without a fault of its own: %v", s.name, err)
 	case s.lastExit == nil:
 		s.log.notef("%s exits: %v", s.name, err)
@@ -124,6 +134,14 @@ func (s *supervisor) allowExit(allow bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mayExit, s.lastExit = allow, nil
+}
+
+// allowFailedTasks says whether a task or the start of the service may fail, and so end the node. It
+// also forgets the last exit.
+func (s *supervisor) allowFailedTasks(allow bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tasksMayFail, s.lastExit = allow, nil
 }
 
 // exit returns why the node has last exited, or nil.

@@ -23,10 +23,11 @@ const (
 // A workload is the clients and the periodic job of the service. It remembers what the service has
 // promised them. It is safe for concurrent use.
 type workload struct {
-	world *sim.World
-	log   *journal
-	ctx   context.Context // ends with stop
-	stop  context.CancelFunc
+	world   *sim.World
+	log     *journal
+	checker *checker
+	ctx     context.Context // ends with stop
+	stop    context.CancelFunc
 
 	mu           sync.Mutex
 	keys         int      // number of keys so far
@@ -35,6 +36,7 @@ type workload struct {
 	failures     []failedWrite
 	lastJob      time.Time // when the job has last done its work
 	token        lease.Token
+	recovered    bool // a recovery may have lost commands
 }
 
 // A failedWrite is a write of a client that has got an error.
@@ -44,14 +46,15 @@ type failedWrite struct {
 	err   error
 }
 
-func newWorkload(w *sim.World, log *journal) *workload {
-	l := &workload{world: w, log: log}
+func newWorkload(w *sim.World, log *journal, checker *checker) *workload {
+	l := &workload{world: w, log: log, checker: checker}
 	l.ctx, l.stop = context.WithCancel(context.Background())
 	return l
 }
 
 // start sends requests to all running nodes until stop is called, whether they are ready or not.
 func (l *workload) start(hosts []*host) {
+	go l.sendOwnRequests(hosts)
 	r := l.world.Rand("load")
 	go func() {
 		for wait.Slept(l.ctx, randomDuration(r, maxRequestGap)) {
@@ -65,8 +68,12 @@ func (l *workload) start(hosts []*host) {
 }
 
 func (l *workload) writeAsClient(ctx context.Context, p *process) error {
+	return l.writeKeyAsClient(ctx, p, l.newKey())
+}
+
+func (l *workload) writeKeyAsClient(ctx context.Context, p *process, key string) error {
 	began := time.Now()
-	err := l.write(ctx, p)
+	err := l.writeKey(ctx, p, key)
 	if err != nil {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -75,10 +82,21 @@ func (l *workload) writeAsClient(ctx context.Context, p *process) error {
 	return err
 }
 
-// writeThenReadOn returns a request that reads its own write at once, on another node.
+// writeThenReadOn returns a request that reads its own write at once, on another node. It also reads
+// the key there before the write, so that a cache can become stale.
 func (l *workload) writeThenReadOn(h *host) func(ctx context.Context, p *process) error {
-	return func(ctx context.Context, p *process) error {
-		err := l.writeAsClient(ctx, p)
+	return func(_ context.Context, p *process) error {
+		key := l.newKey()
+		if reader := h.process(); reader != nil {
+			_ = reader.call(time.Second, func(ctx context.Context, p *process) error {
+				_, err := p.Read(ctx, key)
+				return err
+			})
+		}
+		if l.ctx.Err() != nil || !p.alive() {
+			return nil
+		}
+		err := p.call(requestTimeout, func(ctx context.Context, p *process) error { return l.writeKeyAsClient(ctx, p, key) })
 		if reader := h.process(); err == nil && reader != nil {
 			return reader.call(requestTimeout, l.read)
 		}
@@ -101,7 +119,10 @@ func (l *workload) failedSince(since time.Time, except string) (failedWrite, boo
 
 // write writes a new key.
 func (l *workload) write(ctx context.Context, p *process) error {
-	key := l.newKey()
+	return l.writeKey(ctx, p, l.newKey())
+}
+
+func (l *workload) writeKey(ctx context.Context, p *process, key string) error {
 	err := p.Write(ctx, key)
 	if !p.alive() {
 		return errors.New("the process has ended")
@@ -136,7 +157,7 @@ func (l *workload) read(ctx context.Context, p *process) error {
 			return err
 		}
 		if !found && p.alive() {
-			l.log.failf(ruleFreshReads, "a read on %v does not find %s, which was acknowledged before", p, key)
+			l.log.failf(ruleFreshReads, "a read on %v does not find %s, which was acknowledged before\n%s", p, key, l.checker.explainMissing(key))
 		}
 	}
 	return nil
@@ -153,7 +174,7 @@ func (l *workload) outcomes() (acknowledged, dropped []string) {
 func (l *workload) forgetAcknowledged() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.acknowledged = nil
+	l.acknowledged, l.recovered = nil, true
 }
 
 // runJob runs the periodic job on one node. The job writes a key. It sets no deadline, as many

@@ -1,0 +1,68 @@
+package servertest
+
+import (
+	"context"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// A counter answers each command with its number.
+type counter struct{ n byte }
+
+func (c *counter) Apply(commands []raft.Command) error {
+	for i := range commands {
+		c.n++
+		commands[i].Result = []byte{c.n}
+	}
+	return nil
+}
+
+func (c *counter) Snapshot() (func(io.Writer) error, error) {
+	state := []byte{c.n}
+	return func(w io.Writer) error {
+		_, err := w.Write(state)
+		return err
+	}, nil
+}
+
+func (c *counter) Restore(io.Reader) error { return io.ErrUnexpectedEOF }
+
+func TestFaultOfTheLogIsNotBlamedOnTheService(t *testing.T) {
+	a, b := raft.Command{Index: 1, Data: []byte("a")}, raft.Command{Index: 2, Data: []byte("b")}
+	for want, wrong := range map[string][]raft.Command{
+		"different commands at index 2":     {a, {Index: 2, Data: []byte("c")}},
+		"command 2 follows command 1 on n1": {b},
+	} {
+		sim.Run(t, sim.Config{}, func(w *sim.World) {
+			log := &journal{elapsed: w.Elapsed}
+			k := newChecker(log)
+			defer k.close()
+			apply := func(name string, commands ...raft.Command) {
+				r := &replica{machine: &counter{}, host: w.Join(name), checker: k, history: k.history.Load()}
+				r.node.Store(&Node{})
+				for _, c := range commands {
+					require.NoError(w.T(), r.Apply([]raft.Command{c}))
+				}
+			}
+			apply("n1", a, b)
+			apply("n2", wrong...)
+			require.Contains(w.T(), log.failure(), want)
+			require.Contains(w.T(), log.failure(), "a fault of Parley")
+		})
+	}
+}
+
+type queryingCounter struct{ counter }
+
+func (*queryingCounter) Query(context.Context, []byte) ([]byte, error) { return nil, nil }
+
+func TestReplicaHasOnlyTheOptionalMethodsOfItsMachine(t *testing.T) {
+	require.NotImplements(t, (*raft.Querier)(nil), withMethodsOf(&counter{}, &replica{}))
+	require.Implements(t, (*raft.Querier)(nil), withMethodsOf(&queryingCounter{}, &replica{}))
+	require.NotImplements(t, (*raft.DurableStateMachine)(nil), withMethodsOf(&queryingCounter{}, &replica{}))
+}

@@ -1,0 +1,233 @@
+package servertest
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"runtime/debug"
+	"slices"
+	"sync/atomic"
+
+	"github.com/parley-go/parley/internal/statecheck"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// A replica is the state machine of one process, with the checks. It passes on the calls of its
+// raft.Node as they are. It adds only calls of Snapshot, which a node may make at any time.
+type replica struct {
+	machine raft.StateMachine
+	durable bool
+	propose proposeFunc // loses no answers
+	host    *sim.Transport
+	checker *checker
+	history *history
+
+	node    atomic.Pointer[Node]   // nil until the service has started
+	writing atomic.Bool            // a snapshot of the node is open, and a machine may allow only one
+	saved   atomic.Pointer[[]byte] // the latest snapshot of the node
+
+	// Only the methods of raft.StateMachine use these fields.
+	last      uint64 // the index of the last command: 0 for none, or unknownIndex
+	witness   witness
+	early     []command // applied before the service had started
+	batch     []command // of the latest call of Apply
+	returned  [][]byte  // the results of batch, in the memory of the machine
+	after     []byte    // the state after batch, or nil
+	stateSize int       // of the latest sample
+}
+
+func (r *replica) name() string { return r.host.Local() }
+
+// failf ignores a process that has ended, because its disk and its connections fail.
+func (r *replica) failf(broken rule, format string, args ...any) {
+	if r.host.Context().Err() == nil {
+		r.checker.log.failf(broken, format, args...)
+	}
+}
+
+// Apply implements raft.StateMachine.
+func (r *replica) Apply(commands []raft.Command) (err error) {
+	batch := r.copyBatch(commands)
+	defer r.reportPanic(&err, batch)
+	node := r.node.Load()
+	if node == nil {
+		err = r.apply(commands, batch)
+		r.early = append(r.early, batch...)
+		return err
+	}
+	r.compareCommands(slices.Concat(r.early, batch)) // first, so that the service is not blamed for a fault of the log
+	r.compareResults(r.early)
+	r.early = nil
+	earlier, returned := r.batch, r.returned
+	if err := r.sampleAndApply(commands, batch); err != nil {
+		return err
+	}
+	r.checkResultsStay(earlier, returned)
+	r.compareResults(batch)
+	if node.Check != nil {
+		if err := node.Check(); err != nil {
+			last := batch[len(batch)-1].index
+			commands := r.history.find(func(c command) bool { return c.index <= last })
+			r.failf(ruleOwn, "Check fails on %s after command %d: %v\n%s\n%s", r.name(), last, err, r.checker.list(commands), r.askAboutCheck())
+		}
+	}
+	return nil
+}
+
+func (r *replica) askAboutCheck() string {
+	if r.witness.restored {
+		return r.name() + " has restored a snapshot. " + statecheck.AskLack + "\n" + askHandlers
+	}
+	return askHandlers
+}
+
+func (r *replica) copyBatch(commands []raft.Command) []command {
+	batch := make([]command, len(commands))
+	w := witness{node: r.name(), restored: r.witness.restored, batched: len(commands) > 1}
+	for i, c := range commands {
+		batch[i] = command{index: c.Index, previous: r.last, data: bytes.Clone(c.Data), inSession: c.InSession, witness: w}
+		r.last = c.Index
+	}
+	return batch
+}
+
+// apply calls the machine, and copies the results into batch.
+func (r *replica) apply(commands []raft.Command, batch []command) error {
+	r.witness, r.batch, r.returned, r.after = batch[0].witness, batch, nil, nil
+	data := make([][]byte, len(commands))
+	for i, c := range commands {
+		data[i] = c.Data
+	}
+	if err := r.machine.Apply(commands); err != nil {
+		return fmt.Errorf("%w\n%s\n%s", err, r.checker.list(batch), statecheck.AskRefusal)
+	}
+	for i, c := range commands {
+		batch[i].result = bytes.Clone(c.Result)
+		r.returned = append(r.returned, c.Result)
+		if !bytes.Equal(data[i], batch[i].data) {
+			r.failf(ruleReplicas, "Apply on %s has changed its command\n%s\n%s\n%s", r.name(), r.checker.list(batch[i:i+1]),
+				r.checker.compare.Difference("before", batch[i].data, "after", data[i]), statecheck.AskChange)
+		}
+	}
+	return nil
+}
+
+// reportPanic ends the run with the commands, because the panic alone would not show them.
+func (r *replica) reportPanic(err *error, batch []command) {
+	if cause := recover(); cause != nil {
+		*err = fmt.Errorf("the state machine panics: %v", cause)
+		r.checker.log.failf(ruleReplicas, "on %s, %v\n%s\n%s", r.name(), *err, r.checker.list(batch), debug.Stack())
+	}
+}
+
+func (r *replica) compareCommands(batch []command) {
+	const blame = "This is a fault of Parley, unless the service changes Voters or Backup in its Config, or the Data of a command."
+	for _, c := range batch {
+		switch first := r.history.addCommand(c); {
+		case !bytes.Equal(first.data, c.data):
+			r.failf(ruleLog, "two nodes have different commands at index %d\n%s\n%s", c.index,
+				r.checker.compare.Difference(first.witness.node, first.data, r.name(), c.data), blame)
+		case first.previous != c.previous && first.previous != unknownIndex && c.previous != unknownIndex:
+			r.failf(ruleLog, "command %d follows command %d on %s, and command %d on %s\n%s",
+				c.index, first.previous, first.witness.node, c.previous, r.name(), blame)
+		}
+	}
+}
+
+func (r *replica) compareResults(batch []command) {
+	for _, c := range batch {
+		first := r.history.addResult(c)
+		if !r.sameResult(first.result, c.result) {
+			r.reportResult(c, fmt.Sprintf("the results of a command differ\n%s\n%s\n%s", r.checker.list([]command{c}),
+				r.checker.compare.Difference(first.witness.node, first.result, r.name(), c.result), ask(first.witness, c.witness)))
+		}
+	}
+}
+
+func (r *replica) sameResult(a, b []byte) bool {
+	if r.canSnapshot() {
+		return r.checker.compare.Same(r.machine, a, b)
+	}
+	return statecheck.Similar(a, b)
+}
+
+// checkResultsStay checks that a later call of Apply has not changed the results of a batch.
+func (r *replica) checkResultsStay(batch []command, returned [][]byte) {
+	for i, now := range returned {
+		if c := batch[i]; !bytes.Equal(now, c.result) {
+			r.reportResult(c, fmt.Sprintf("on %s, a result has changed after Apply has returned\n%s\n%s\n%s", r.name(), r.checker.list(batch[i:i+1]),
+				r.checker.compare.Difference("returned", c.result, "later", now), statecheck.AskReuse))
+		}
+	}
+}
+
+// reportResult fails only for a result that the group keeps, because others may hold data of their node.
+func (r *replica) reportResult(c command, text string) {
+	switch {
+	case !c.inSession:
+		r.checker.log.omit("The test has ignored results that differ, because their commands have no session. Server.Propose uses one.")
+	case r.isStrict():
+		r.failf(ruleReplicas, "%s", text)
+	default:
+		r.checker.suspect(&r.checker.otherResult, text)
+		r.checker.log.omit("Results differ between the nodes. Without Node.Do or Node.Check, the test fails for that only if the last backups differ.")
+	}
+}
+
+// isStrict reports whether the test sets Do or Check. Only then does it fail for results that differ
+// and for Data that the machine keeps, with which a service may work.
+func (r *replica) isStrict() bool {
+	node := r.node.Load()
+	return node.Do != nil || node.Check != nil
+}
+
+// Snapshot implements raft.StateMachine.
+func (r *replica) Snapshot() (func(io.Writer) error, error) {
+	write, err := r.machine.Snapshot()
+	if err != nil {
+		return nil, err
+	}
+	r.writing.Store(true)
+	last := r.last
+	return func(w io.Writer) error {
+		defer r.writing.Store(false)
+		var copied bytes.Buffer
+		if err := write(io.MultiWriter(w, &copied)); err != nil {
+			return err
+		}
+		snapshot := copied.Bytes()
+		r.history.addSnapshot(snapshot, last)
+		r.saved.Store(&snapshot)
+		return nil
+	}, nil
+}
+
+func (r *replica) lastSaved() []byte {
+	if saved := r.saved.Load(); saved != nil {
+		return *saved
+	}
+	return nil
+}
+
+// Restore implements raft.StateMachine.
+func (r *replica) Restore(from io.Reader) error {
+	var copied bytes.Buffer
+	from = io.TeeReader(from, &copied)
+	wasEmpty := r.last == 0 && !r.witness.restored
+	if err := r.machine.Restore(from); err != nil {
+		return err
+	}
+	if _, err := io.Copy(io.Discard, from); err != nil {
+		return err
+	}
+	r.last, r.witness = r.history.lastCommandOf(copied.Bytes()), witness{node: r.name(), restored: true}
+	r.batch, r.returned, r.after = nil, nil, nil
+	r.checkRestored(copied.Bytes(), wasEmpty)
+	if node := r.node.Load(); node != nil && node.Check != nil {
+		if err := node.Check(); err != nil {
+			r.failf(ruleOwn, "Check fails on %s after Restore: %v\n%s %s", r.name(), err, statecheck.AskLack, statecheck.AskOld)
+		}
+	}
+	return nil
+}
