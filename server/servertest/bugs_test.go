@@ -76,7 +76,7 @@ func TestBugsAreFound(t *testing.T) {
 		{staleCache, "a cache", false},
 		{errorMeansNo, `whose write has returned raft.ErrDropped(?s:.*)ErrUncertain`, false},
 		{uncertainMeansYes, "No command contains the key", false},
-		{retriesUncertain, twice, false},
+		{retriesUncertain, twice + "|from a retry", false},
 		{retriesTimeout, twice, false},
 		{ignoresToken, `Check fails(?s:.*)"report".*ErrUncertain`, false},
 	} {

@@ -132,6 +132,6 @@ func (k *checker) explainMissing(key string) string {
 
 // explainStored says what the log shows about a dropped key that Read finds.
 func (k *checker) explainStored(key string) string {
-	const question = "Does Write return raft.ErrDropped after raft.ErrUncertain, whose command can still be applied?"
+	const question = "Does Write return raft.ErrDropped after raft.ErrUncertain, for example from a retry? The first command can still be applied."
 	return strings.TrimPrefix(k.list(k.containing(key))+"\n"+question, "\n")
 }

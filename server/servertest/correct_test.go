@@ -27,7 +27,7 @@ func TestCorrectServicesPass(t *testing.T) {
 		{"gob", variant{encoding: "gob"}.start},
 		{"binary", variant{encoding: "binary"}.start},
 		{"lock", variant{holdsLock: true}.start},
-		{"slow snapshots", variant{slowness: time.Second, onlyKeys: true}.start},
+		{"slow snapshots", variant{slowness: 100 * time.Millisecond, onlyKeys: true}.start},
 		{"impatient", startImpatient},
 		{"local results", startWithLocalResults},
 		{"durable", startDurable},

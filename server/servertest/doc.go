@@ -17,6 +17,34 @@
 // A seed takes about three minutes of virtual time. A failure prints the actions in words, the
 // broken rule and the seed. To search longer, run SIM_SEEDS=1000 go test.
 //
+// # Your own code
+//
+// Write and Read reach only a part of a service. Set [Node].Do to send requests of your own, and
+// [Node].Check to test an invariant after each Apply. For the dates in commands, use Server.Now,
+// which follows the wrong clocks of the test.
+//
+// While the nodes run, the test compares their commands, their results and samples of their states.
+// For that it calls Snapshot often, and writes some snapshots only after the next command. It adds no
+// calls of Apply or Restore. Later in a run the samples are rarer, so a failure lists several
+// commands. rafttest.Machine shrinks such a failure, and needs no cluster.
+//
+// Before the actions, Server.Propose returns raft.ErrUncertain in four calls of ten, for 10 s. The
+// command is applied at once, up to 15 s later, or never. A task may end its node with that error.
+// Then one node replays its log, and one restarts from a snapshot.
+//
+// # What the test leaves out
+//
+// With go test -v, a run logs the comparisons that it has left out:
+//
+//   - It compares states only at the end for a raft.DurableStateMachine, for a Snapshot that takes
+//     virtual time, and for restored machines if Restore changes the bytes of a state.
+//   - It ignores the order of bytes if Snapshot writes one state in different orders, as gob does
+//     with a map.
+//   - It ignores the results of commands without a session. Without Do and Check, other results
+//     must be equal only in the last backups.
+//
+// Calls of Server.Node.Propose, and calls during the start of a node, lose no answers.
+//
 // # Faults
 //
 // A seed chooses the size of the cluster, the settings for snapshots, and three actions. Nodes
@@ -27,11 +55,11 @@
 //
 // # What to know
 //
-// A seed repeats its plan, but not every detail of a run, because TLS and the scheduler of Go
-// have random numbers of their own. If a failure does not repeat at once, use go test -count=10.
+// A seed repeats its plan, but not every detail of a run, because Go orders goroutines, the cases of
+// select, equal timers and maps at random, and TLS draws random numbers. If a failure does not repeat at once, use go test -count=10.
 //
-// Snapshot must write the same bytes for the same state, so sort the keys of a map. The state
-// must be in memory, because a database of your own would not be on the simulated disk.
+// A snapshot must leave out what may differ between nodes that have applied the same commands. The
+// state must be in memory, because a database of your own would not be on the simulated disk.
 //
 // The limits of package sim apply. In particular, the service must not use the real network, and
 // its goroutines must end when its server is closed. Server.Serve listens on the simulated one.

@@ -65,7 +65,7 @@ func TestMistakesAreFound(t *testing.T) {
 		{"a write only to this node", "invariant 1", false, func(node *servertest.Node, keys *keySet) {
 			node.Write = func(_ context.Context, key string) error { return keys.Apply([]raft.Command{{Data: []byte(key)}}) }
 		}},
-		{"states that differ", "either their states differ", true, func(node *servertest.Node, keys *keySet) {
+		{"states that differ", "last writer n", true, func(node *servertest.Node, keys *keySet) {
 			write := node.Write
 			node.Write = func(ctx context.Context, key string) error {
 				_ = keys.Apply([]raft.Command{{Data: []byte("last writer " + node.Server.Transport.Local())}})

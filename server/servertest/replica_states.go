@@ -98,7 +98,7 @@ func (r *replica) compareState(next uint64, state []byte) (isFirst bool) {
 	case again != nil && !statecheck.Similar(again, state):
 		questions = "Two snapshots of one state differ, too. Does Snapshot write random numbers, or compress a map that it has not sorted?"
 	case len(suspects) == 0:
-		when, questions = "before the first command", "Does a machine have data at its start that no snapshot brings to the other nodes?"
+		when, questions = "before the first command", "Does a machine have data at its start that no snapshot brings to the other nodes?\n"+statecheck.AskOutside
 	case len(suspects) > 1 || r.after == nil:
 		questions += "\n" + statecheck.AskOutside
 	}
