@@ -134,3 +134,6 @@ func TestWrongAnswerOfDoIsReported(t *testing.T) {
 	}))
 	require.Regexp(t, `Do fails on n\d: a wrong price`, failure)
 }
+
+// takeTime lets virtual time pass while a slow service writes or restores a snapshot.
+func (v variant) takeTime() { time.Sleep(v.slowness) }

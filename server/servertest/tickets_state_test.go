@@ -218,7 +218,7 @@ func (s *tickets) Snapshot() (func(io.Writer) error, error) {
 		delete(saved["counters"], "sales")
 	}
 	return func(w io.Writer) error {
-		time.Sleep(s.slowness)
+		s.takeTime()
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return s.encode(w, saved)
@@ -226,7 +226,7 @@ func (s *tickets) Snapshot() (func(io.Writer) error, error) {
 }
 
 func (s *tickets) Restore(r io.Reader) error {
-	time.Sleep(s.slowness)
+	s.takeTime()
 	saved, err := s.decode(r)
 	if err != nil {
 		return err
