@@ -13,7 +13,7 @@ import (
 // A replica takes a sample of its state before each command while the run is young and the state is
 // small. Later it takes fewer, so that their cost for each command stays about the same.
 const (
-	denseCommands  = 256
+	denseCommands  = 96 // three times as many with Do or Check
 	denseSize      = 8 << 10
 	sparseInterval = 32
 	bytesPerIndex  = 256
@@ -23,11 +23,15 @@ const (
 )
 
 // sampleInterval returns a power of two, so that nodes with states of different sizes still meet.
-func sampleInterval(index uint64, size int) uint64 {
-	if index <= denseCommands && size <= denseSize {
+func (r *replica) sampleInterval(index uint64) uint64 {
+	dense := uint64(denseCommands)
+	if r.isStrict() {
+		dense *= 3
+	}
+	if index <= dense && r.stateSize <= denseSize {
 		return 1
 	}
-	return max(sparseInterval, uint64(1)<<bits.Len(uint(size/bytesPerIndex)))
+	return max(sparseInterval, uint64(1)<<bits.Len(uint(r.stateSize/bytesPerIndex)))
 }
 
 func (r *replica) canSnapshot() bool {
@@ -56,7 +60,7 @@ func (r *replica) state() []byte {
 
 // sampleAndApply applies a batch. If a sample is due, it checks the states around that.
 func (r *replica) sampleAndApply(commands []raft.Command, batch []command) error {
-	interval := sampleInterval(batch[0].index, r.stateSize)
+	interval := r.sampleInterval(batch[0].index)
 	var before []byte
 	if batch[0].index%interval == 0 {
 		before = r.state()
