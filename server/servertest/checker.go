@@ -32,6 +32,7 @@ type checker struct {
 	// The first differences that may do no harm. They explain backups that differ at the end.
 	inexactRestore atomic.Pointer[string]
 	otherResult    atomic.Pointer[string]
+	otherState     atomic.Pointer[string]
 }
 
 func newChecker(log *journal) *checker {

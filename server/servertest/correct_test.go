@@ -3,6 +3,7 @@ package servertest_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -31,6 +32,7 @@ func TestCorrectServicesPass(t *testing.T) {
 		{"impatient", startImpatient},
 		{"local results", startWithLocalResults},
 		{"durable", startDurable},
+		{"lazy deletion", startLazy},
 	} {
 		t.Run(service.name, func(t *testing.T) {
 			sim.Seeds(t, 3, func(t *testing.T, seed uint64) { servertest.Run(t, seed, service.start) })
@@ -133,6 +135,14 @@ func TestWrongAnswerOfDoIsReported(t *testing.T) {
 		node.Do = func(context.Context, *rand.Rand) error { return errors.New("a wrong price") }
 	}))
 	require.Regexp(t, `Do fails on n\d: a wrong price`, failure)
+}
+
+func TestNowReadsTheClockOfTheNode(t *testing.T) {
+	failure := servertest.Failure(t, 1, withMistake(func(node *servertest.Node, _ *keySet) {
+		s := node.Server
+		node.Check = func() error { return fmt.Errorf("the clock is ahead by %v", time.Until(s.Now())) }
+	}))
+	require.Regexp(t, `the clock is ahead by [\d.]+ms`, failure)
 }
 
 // takeTime lets virtual time pass while a slow service writes or restores a snapshot.

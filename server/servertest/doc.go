@@ -39,9 +39,11 @@
 //   - It compares states only at the end for a raft.DurableStateMachine, for a Snapshot that takes
 //     virtual time, and for restored machines if Restore changes the bytes of a state.
 //   - It ignores the order of bytes if Snapshot writes one state in different orders, as gob does
-//     with a map.
+//     with a map. Two values that have changed places then pass, so a Snapshot that sorts is tested
+//     better. A durable machine and a Snapshot that takes virtual time must sort.
 //   - It ignores the results of commands without a session. Without Do and Check, other results
-//     must be equal only in the last backups.
+//     and the states must be equal only in the last backups. The first difference is listed among
+//     the actions of a failure.
 //
 // Calls of Server.Node.Propose, and calls during the start of a node, lose no answers.
 //
@@ -56,7 +58,8 @@
 // # What to know
 //
 // A seed repeats its plan, but not every detail of a run, because Go orders goroutines, the cases of
-// select, equal timers and maps at random, and TLS draws random numbers. If a failure does not repeat at once, use go test -count=10.
+// select, equal timers and maps at random, and TLS draws random numbers. If a failure does not repeat
+// at once, use go test -count=10.
 //
 // A snapshot must leave out what may differ between nodes that have applied the same commands. The
 // state must be in memory, because a database of your own would not be on the simulated disk.

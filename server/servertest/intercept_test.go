@@ -57,6 +57,23 @@ func TestFaultOfTheLogIsNotBlamedOnTheService(t *testing.T) {
 	}
 }
 
+func TestStatesMayDifferForAWhileWithoutDoAndCheck(t *testing.T) {
+	for _, node := range []*Node{{}, {Check: func() error { return nil }}} {
+		sim.Run(t, sim.Config{}, func(w *sim.World) {
+			log := &journal{elapsed: w.Elapsed}
+			k := newChecker(log)
+			defer k.close()
+			for name, machine := range map[string]*counter{"n1": {n: 1}, "n2": {n: 2}} {
+				r := &replica{machine: machine, host: w.Join(name), checker: k, history: k.history.Load()}
+				r.node.Store(node)
+				require.NoError(w.T(), r.Apply([]raft.Command{{Index: 1}}))
+			}
+			require.Equal(w.T(), node.Check != nil, log.failed())
+			require.Contains(w.T(), log.actions[0], "their states differ")
+		})
+	}
+}
+
 type queryingCounter struct{ counter }
 
 func (*queryingCounter) Query(context.Context, []byte) ([]byte, error) { return nil, nil }

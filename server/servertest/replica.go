@@ -175,8 +175,8 @@ func (r *replica) reportResult(c command, text string) {
 	}
 }
 
-// isStrict reports whether the test sets Do or Check. Only then does it fail for results that differ
-// and for Data that the machine keeps, with which a service may work.
+// isStrict reports whether the test sets Do or Check. Only then does it fail for results and states
+// that differ, and for Data that the machine keeps, with which a service may work.
 func (r *replica) isStrict() bool {
 	node := r.node.Load()
 	return node.Do != nil || node.Check != nil

@@ -69,7 +69,7 @@ func (r *replica) sampleAndApply(commands []raft.Command, batch []command) error
 		return r.apply(commands, batch)
 	}
 	if r.after != nil && !r.checker.compare.Same(r.machine, r.after, before) {
-		r.failf(ruleReplicas, "on %s, the state has changed without a command, after\n%s\n%s\n%s", r.name(), r.checker.list(r.batch),
+		r.reportState("on %s, the state has changed without a command, after\n%s\n%s\n%s", r.name(), r.checker.list(r.batch),
 			r.checker.compare.Difference("after Apply", r.after, "later", before), statecheck.AskOutside)
 	}
 	if first := r.compareState(batch[0].index, before); first {
@@ -106,8 +106,19 @@ func (r *replica) compareState(next uint64, state []byte) (isFirst bool) {
 	case len(suspects) > 1 || r.after == nil:
 		questions += "\n" + statecheck.AskOutside
 	}
-	r.failf(ruleReplicas, "%s and %s have applied the same commands, and their states differ %s\n%s\n%s", other, r.name(), when, difference, questions)
+	r.reportState("%s and %s have applied the same commands, and their states differ %s\n%s\n%s", other, r.name(), when, difference, questions)
 	return false
+}
+
+// reportState fails only in a strict test. The snapshots of a correct service can differ for a while,
+// for example if each node deletes expired items at a time of its own.
+func (r *replica) reportState(format string, args ...any) {
+	if r.isStrict() {
+		r.failf(ruleReplicas, format, args...)
+		return
+	}
+	r.checker.suspect(&r.checker.otherState, fmt.Sprintf(format, args...))
+	r.checker.log.omit("States differ between the nodes. Without Node.Do or Node.Check, the test fails for that only if the last backups differ.")
 }
 
 // applyDuringSnapshot applies a batch between a call of Snapshot and the writing of that snapshot.
