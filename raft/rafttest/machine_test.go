@@ -158,3 +158,26 @@ func ExampleMachine() {
 	// This is the body of your test function.
 	_ = func(t *testing.T) { sim.Seeds(t, 15, machine.Run) }
 }
+
+// A closingQueue has a goroutine that runs until Close.
+type closingQueue struct {
+	queue
+	closed chan struct{}
+}
+
+func (q *closingQueue) Close() error {
+	close(q.closed)
+	return nil
+}
+
+func TestMachineThatPanicsIsClosed(t *testing.T) {
+	machine := Machine[*closingQueue]{
+		New: func() *closingQueue {
+			q := &closingQueue{queue: queue{variant: "panic"}, closed: make(chan struct{})}
+			go func() { <-q.closed }()
+			return q
+		},
+		Command: queues("").Command,
+	}
+	require.Contains(t, machine.search(t, 1), "panics: no such name")
+}

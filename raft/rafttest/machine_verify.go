@@ -70,15 +70,15 @@ func (v *verifier[M]) withMachine(delay time.Duration, f func(M) error) (err err
 		}()
 		time.Sleep(delay)
 		m := v.New()
+		if closer, ok := raft.StateMachine(m).(io.Closer); ok {
+			defer func() { err = cmp.Or(err, closer.Close()) }()
+		}
 		_, v.durable = raft.StateMachine(m).(raft.DurableStateMachine)
 		if v.emptyState != nil {
 			err = m.Restore(bytes.NewReader(v.emptyState))
 		}
 		if err == nil {
 			err = f(m)
-		}
-		if closer, ok := raft.StateMachine(m).(io.Closer); ok {
-			err = cmp.Or(err, closer.Close())
 		}
 	})
 	return err
