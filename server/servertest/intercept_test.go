@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -72,6 +73,30 @@ func TestStatesMayDifferForAWhileWithoutDoAndCheck(t *testing.T) {
 			require.Contains(w.T(), log.actions[0], "their states differ")
 		})
 	}
+}
+
+// A sweptCounter takes a moment for a snapshot, during which a task of its node changes the state.
+type sweptCounter struct{ counter }
+
+func (c *sweptCounter) Snapshot() (func(io.Writer) error, error) {
+	write, err := c.counter.Snapshot()
+	return func(w io.Writer) error {
+		time.Sleep(time.Millisecond)
+		c.n = 0
+		return write(w)
+	}, err
+}
+
+func TestChangeDuringASnapshotIsNotBlamedOnACommand(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		log := &journal{elapsed: w.Elapsed}
+		k := newChecker(log)
+		defer k.close()
+		r := &replica{machine: &sweptCounter{counter{n: 1}}, host: w.Join("n1"), checker: k, history: k.history.Load()}
+		r.node.Store(&Node{})
+		require.NoError(w.T(), r.Apply([]raft.Command{{Index: 1}}))
+		require.False(w.T(), log.failed(), log.failure())
+	})
 }
 
 type queryingCounter struct{ counter }

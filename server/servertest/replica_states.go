@@ -18,8 +18,7 @@ const (
 	sparseInterval = 32
 	bytesPerIndex  = 256
 
-	maxSnapshotTime = 10 * time.Millisecond // virtual
-	yields          = 100                   // for statecheck.StateBefore, with one processor
+	yields = 100 // for statecheck.StateBefore, with one processor
 )
 
 // sampleInterval returns a power of two, so that nodes with states of different sizes still meet.
@@ -45,7 +44,7 @@ func (r *replica) state() []byte {
 	}
 	began := time.Now()
 	state, err := statecheck.State(r.machine)
-	if time.Since(began) > maxSnapshotTime {
+	if time.Since(began) > 0 { // the tasks of the service may have changed the state meanwhile
 		r.checker.slowSnapshots.Store(true)
 		r.checker.log.omit("A snapshot takes virtual time, so the test compares states only at the end.")
 		return nil
