@@ -59,7 +59,7 @@ func drawVectorClocks(w *sim.World) string {
 	send("b", "a")
 
 	return sequence{
-		title:    "Vector clocks tell a newer version from a conflict",
+		title:    "A conflict: each version has an edit that the other lacks",
 		nodes:    names,
 		describe: func(e event) (string, color) { return "the text, with " + clockText(decode(e.body)), blue },
 	}.draw(r.recorded())

@@ -28,7 +28,7 @@ func drawGossip(w *sim.World) string {
 			continue
 		}
 		if e.Kind == gossip.Failed {
-			r.note("a", red, "no objection: c has failed")
+			r.note("a", red, "not refuted: c has failed")
 			break
 		}
 		switch e.Kind {
@@ -49,7 +49,7 @@ func drawGossip(w *sim.World) string {
 
 	var asked, told, refuted bool
 	return sequence{
-		title:      "A silent node is only suspected at first, and can object",
+		title:      "c refutes a suspicion after an outage, but not after a crash",
 		nodes:      names,
 		timeFormat: seconds,
 		describe: func(e event) (string, color) {

@@ -82,7 +82,7 @@ func drawLease(w *sim.World) string {
 	context.AfterFunc(held.Context(), func() { r.note(firstWorker, gray, "its lease runs out") })
 	time.Sleep(time.Second)
 	w.Pause(firstWorker)
-	r.note(firstWorker, red, "writes as its link stalls")
+	r.note(firstWorker, red, "sends a delayed write")
 	first.write(held)
 
 	second.write(second.acquire(blue))
