@@ -75,9 +75,9 @@ func (q *sendQueue) addLocked(h header, name string, body []byte) error {
 	return nil
 }
 
-// addResponse adds a response, unless the queue is closed or confirm returns false. It returns
-// false if there is no room.
-func (q *sendQueue) addResponse(h header, body []byte, part responsePart, confirm func() bool) bool {
+// addResponse adds a response, unless the queue is closed or confirm returns false. It sends the
+// body that confirm returns, which has the size of the given one. It returns false if there is no room.
+func (q *sendQueue) addResponse(h header, body []byte, part responsePart, confirm func() ([]byte, bool)) bool {
 	size := frameSize(h, "", body)
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -87,7 +87,8 @@ func (q *sendQueue) addResponse(h header, body []byte, part responsePart, confir
 	if !q.fitsResponse(size, part) {
 		return false
 	}
-	if !confirm() {
+	body, confirmed := confirm()
+	if !confirmed {
 		return true
 	}
 	if !q.reserveRoom(size) {

@@ -160,10 +160,11 @@ func (r *request) queueResponse(status status, response []byte) {
 	}
 	s := c.streamFor(len(response))
 	held := heldResponse{body: response}
-	confirm := func() bool {
+	confirm := func() ([]byte, bool) {
 		r.release() // before the caller can have the response and make its next call
-		r.dropped = held.hasChanged()
-		return !r.dropped
+		body, isIntact := held.verified()
+		r.dropped = !isIntact
+		return body, isIntact
 	}
 	add := func() bool { return s.queue.addResponse(h, held.body, usualPart, confirm) }
 	if len(response) <= requestOverhead && add() {
@@ -218,8 +219,14 @@ func (h *heldResponse) protect(s *stream) {
 	h.sum = maphash.Bytes(h.seed, h.body)
 }
 
-func (h *heldResponse) hasChanged() bool {
-	return h.seed != maphash.Seed{} && maphash.Bytes(h.seed, h.body) != h.sum
+// verified returns the bytes to send, and whether they are those that the handler has returned. It
+// checks a copy, because the original could change after the check.
+func (h *heldResponse) verified() (body []byte, isIntact bool) {
+	if h.seed == (maphash.Seed{}) {
+		return h.body, true
+	}
+	body = bytes.Clone(h.body)
+	return body, maphash.Bytes(h.seed, body) == h.sum
 }
 
 // enterBacklog counts a response that may have to wait. One further MaxMemory is for the streams

@@ -6,6 +6,7 @@ package tcp_test
 
 import (
 	"context"
+	"net"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -55,5 +56,54 @@ func TestReusedBufferGivesNoWrongResponseInALargeBurst(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, wrong := reuseBuffer(t, 100, time.Second)
 		require.Zero(t, wrong)
+	})
+}
+
+// A gatedConn reads no large body until its gate is closed.
+type gatedConn struct {
+	net.Conn
+	gate <-chan struct{}
+}
+
+func (c gatedConn) Read(b []byte) (int, error) {
+	if len(b) > 64<<10 {
+		<-c.gate
+	}
+	return c.Conn.Read(b)
+}
+
+func TestBufferThatChangesWhileItIsQueuedGivesNoWrongResponse(t *testing.T) {
+	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+		gate := make(chan struct{})
+		config := burstLimits
+		config.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := c.network.dial(ctx, addr)
+			return gatedConn{conn, gate}, err
+		}
+		node, client := c.start("node", 0), c.join("client", c.network.attach("client", config))
+		buffer := make([]byte, len(page))
+		node.Serve("page", func(context.Context, string, []byte) ([]byte, error) {
+			time.Sleep(time.Millisecond)
+			return buffer, nil
+		})
+		const calls = 200
+		var ended, wrong atomic.Int64
+		var callers sync.WaitGroup
+		for range calls {
+			callers.Go(func() {
+				defer ended.Add(1)
+				if response, err := client.Call(t.Context(), "node", "page", nil); err == nil && response[0] != 0 {
+					wrong.Add(1)
+				}
+			})
+		}
+		time.Sleep(100 * time.Millisecond) // all handlers have returned
+		close(gate)
+		// The loop has a bound, because virtual time stands still while it runs.
+		for i := 0; i < 1e9 && ended.Load() < calls; i++ {
+			buffer[0] ^= 1
+		}
+		callers.Wait()
+		require.Zero(t, wrong.Load())
 	})
 }
