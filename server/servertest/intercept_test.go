@@ -1,6 +1,7 @@
 package servertest
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"testing"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/statecheck"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )
@@ -96,6 +98,36 @@ func TestChangeDuringASnapshotIsNotBlamedOnACommand(t *testing.T) {
 		r.node.Store(&Node{})
 		require.NoError(w.T(), r.Apply([]raft.Command{{Index: 1}}))
 		require.False(w.T(), log.failed(), log.failure())
+	})
+}
+
+// A watchedCounter counts its snapshots, and restores nothing.
+type watchedCounter struct {
+	counter
+	snapshots int
+}
+
+func (c *watchedCounter) Snapshot() (func(io.Writer) error, error) {
+	c.snapshots++
+	return c.counter.Snapshot()
+}
+
+func (*watchedCounter) Restore(io.Reader) error { return nil }
+
+func TestRestoreIsCheckedOnlyAfterTheServiceHasStarted(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		k := newChecker(&journal{elapsed: w.Elapsed})
+		defer k.close()
+		snapshot, err := statecheck.State(&counter{n: 1})
+		require.NoError(w.T(), err)
+		m := &watchedCounter{}
+		r := &replica{machine: m, host: w.Join("n1"), checker: k, history: k.history.Load()}
+		require.NoError(w.T(), r.Restore(bytes.NewReader(snapshot)))
+		require.Zero(w.T(), m.snapshots)
+
+		r.node.Store(&Node{})
+		require.NoError(w.T(), r.Apply([]raft.Command{{Index: 2}}))
+		require.NotNil(w.T(), k.inexactRestore.Load())
 	})
 }
 

@@ -31,6 +31,7 @@ type replica struct {
 	last      uint64 // the index of the last command: 0 for none, or unknownIndex
 	witness   witness
 	early     []command // applied before the service had started
+	unchecked []byte    // the first snapshot, if it was restored before the start and no command has followed
 	batch     []command // of the latest call of Apply
 	returned  [][]byte  // the results of batch, in the memory of the machine
 	after     []byte    // the state after batch, or nil
@@ -50,11 +51,15 @@ func (r *replica) failf(broken rule, format string, args ...any) {
 func (r *replica) Apply(commands []raft.Command) (err error) {
 	batch := r.copyBatch(commands)
 	defer r.reportPanic(&err, batch)
-	node := r.node.Load()
+	node, restored := r.node.Load(), r.unchecked
+	r.unchecked = nil
 	if node == nil {
 		err = r.apply(commands, batch)
 		r.early = append(r.early, batch...)
 		return err
+	}
+	if restored != nil {
+		r.checkRestored(restored, true)
 	}
 	r.compareCommands(slices.Concat(r.early, batch)) // first, so that the service is not blamed for a fault of the log
 	r.compareResults(r.early)
@@ -222,9 +227,16 @@ func (r *replica) Restore(from io.Reader) error {
 		return err
 	}
 	r.last, r.witness = r.history.lastCommandOf(copied.Bytes()), witness{node: r.name(), restored: true}
-	r.batch, r.returned, r.after = nil, nil, nil
+	r.batch, r.returned, r.after, r.unchecked = nil, nil, nil, nil
+	node := r.node.Load()
+	if node == nil { // writing a snapshot may wait until server.Start has returned
+		if wasEmpty {
+			r.unchecked = copied.Bytes()
+		}
+		return nil
+	}
 	r.checkRestored(copied.Bytes(), wasEmpty)
-	if node := r.node.Load(); node != nil && node.Check != nil {
+	if node.Check != nil {
 		if err := node.Check(); err != nil {
 			r.failf(ruleOwn, "Check fails on %s after Restore: %v\n%s %s", r.name(), err, statecheck.AskLack, statecheck.AskOld)
 		}
