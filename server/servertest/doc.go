@@ -52,18 +52,32 @@
 // A seed chooses the size of the cluster, the settings for snapshots, and three actions. Nodes
 // crash and get new IP addresses, links fail, disks fill up, stall or get lost, clocks are wrong,
 // certificates end, and DNS is down. The operator adds, removes and replaces nodes, rolls out a
-// version, and recovers from a lost majority. docs/simulation.md lists the actions and the rules.
+// version, and recovers from a lost majority. [docs/servertest.md] lists the actions and the rules.
 // Later releases will add to both, so a seed can get another meaning.
+//
+// The test leaves Voters set, except where no node could tell a lost disk from the first start. That
+// is so if the cluster began with one voter, and if a majority of the disks is lost while no node
+// with data can be reached.
+//
+// # Exceptions to the rules
+//
+//   - While a link loses a fifth of its packets, the write after a stop in rules 4 and 5 may take a
+//     minute longer. TCP can pause for seconds on such a link, and the remaining majority may depend on it.
+//   - In rule 6, a failure of DNS, or a Backup that should not be set, must be named only if a member
+//     is not ready. Lossy and slow links, and a damaged snapshot that no node has read, need not be named.
 //
 // # What to know
 //
 // A seed repeats its plan, but not every detail of a run, because Go orders goroutines, the cases of
-// select, equal timers and maps at random, and TLS draws random numbers. If a failure does not repeat
-// at once, use go test -count=10.
+// select, equal timers and maps at random, and TLS draws random numbers. Another node may then become
+// the leader, and so the target of a fault. If a failure does not repeat at once,
+// use go test -count=10.
 //
 // A snapshot must leave out what may differ between nodes that have applied the same commands. The
 // state must be in memory, because a database of your own would not be on the simulated disk.
 //
 // The limits of package sim apply. In particular, the service must not use the real network, and
 // its goroutines must end when its server is closed. Server.Serve listens on the simulated one.
+//
+// [docs/servertest.md]: https://github.com/parley-go/parley/blob/main/docs/servertest.md
 package servertest

@@ -35,14 +35,14 @@ func TestReadWithoutBarrierIsFound(t *testing.T) {
 	t.Log(failure)
 	require.Contains(t, failure, "which was acknowledged before")
 
-	manual, err := os.ReadFile("../../docs/simulation.md")
+	manual, err := os.ReadFile("../../docs/servertest.md")
 	require.NoError(t, err)
 	lines := strings.Split(failure, "\n")
 	require.True(t, strings.Contains(string(manual), lines[0]+"\n"+lines[1]), "the manual shows another output")
 }
 
 func TestManualShowsTheTestOfTheExample(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/simulation.md")
+	manual, err := os.ReadFile("../../docs/servertest.md")
 	require.NoError(t, err)
 	example, err := os.ReadFile("../../examples/service/faults_test.go")
 	if errors.Is(err, fs.ErrNotExist) {
