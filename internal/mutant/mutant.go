@@ -21,7 +21,7 @@ type Bug struct {
 	Seed  int      // the first seed, if earlier ones would only take time
 	Seeds int      // the number of seeds in which Test has to find the bug; the default is 500
 	Flags []string // further flags of go test
-	Want  string   // the output of the test must contain this text
+	Want  string   // the output of the test must match this regular expression
 }
 
 // An Edit replaces the text Old, which occurs once in File, by New.
@@ -47,7 +47,7 @@ func Check(t *testing.T, plant bool, bugs []Bug) {
 			search := exec.CommandContext(t.Context(), "go", append(args, bug.Flags...)...)
 			search.Env = append(os.Environ(), fmt.Sprint("SIM_SEED=", max(bug.Seed, 1)), fmt.Sprint("SIM_SEEDS=", cmp.Or(bug.Seeds, 500)))
 			output, _ := search.CombinedOutput() // the status is the same if the copy does not compile
-			if !strings.Contains(string(output), "--- FAIL: "+bug.Test) || !strings.Contains(string(output), bug.Want) {
+			if !strings.Contains(string(output), "--- FAIL: "+bug.Test) || !regexp.MustCompile(bug.Want).Match(output) {
 				t.Fatalf("the bug was not found:\n%s", output)
 			}
 			t.Logf("%s %s", regexp.MustCompile(`seed \d+( failed|:)`).Find(output), regexp.MustCompile(`(invariant|Error:|panic: ).*`).Find(output))

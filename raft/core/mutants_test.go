@@ -17,6 +17,7 @@ var plantBugs = flag.Bool("mutants", false, "compile each planted bug and let th
 func TestMutants(t *testing.T) {
 	for i := range plantedBugs {
 		plantedBugs[i].Test = "TestSimulation"
+		plantedBugs[i].Want = `seed \d+: invariant "|panic: ` // the test also fails if its seeds lack a kind of event
 	}
 	mutant.Check(t, *plantBugs, plantedBugs)
 }
