@@ -63,9 +63,10 @@ func (r *readiness) notePeerWithData(peerIsAhead bool) {
 //
 // A node whose Config.Peers has only its own name is ready until SetPeers gives it a peer. If its
 // first list from SetPeers has peers, it waits for them, however late that list comes. If it has made
-// an update by then, it needs no answer, but still asks them all. If the first list has no peer, the
-// node has started the cluster. It then stays ready once it has made an update, or has data after 5
-// seconds. It is also ready again when its peers have left without showing any data.
+// an update by then, it needs no answer, but still asks them all, and waits for data that one has
+// shown unless all have left the list. If the first list has no peer, the node has started the
+// cluster. It then stays ready once it has made an update, or has data after 5 seconds. It is also
+// ready again when its peers have left without showing any data.
 //
 // All other methods also work on a node that is not ready.
 func (s *Store[S]) Ready(ctx context.Context) error {
@@ -102,6 +103,8 @@ func (s *Store[S]) isReady() bool {
 	case s.ctx.Err() != nil:
 		return false
 	case s.readiness.isFinal, s.isOnlyNode():
+		return true
+	case s.readiness.isFounder && len(s.peers) == 0: // the data that a peer has shown has left with it
 		return true
 	}
 	// A provisional node may be serving, so a silent peer must not stop it for long.

@@ -281,3 +281,21 @@ func TestFounderIsReadyAlthoughItsPeerDiesDuringTheFirstComparison(t *testing.T)
 		c.NoError(c.nodes["a"].Ready(c.within(5 * time.Minute)))
 	})
 }
+
+func TestFounderIsReadyWhenADeadPeerWithAnUpdateHasLeft(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.Peers = []string{"a"}
+		c.start("a")
+		c.add("a", "cart", "milk")
+		c.config.Peers = []string{"b"}
+		c.start("b")
+		c.add("b", "cart", "tea")
+		c.Link("a", "b").Set(sim.Faults{Delay: sim.Constant(100 * time.Millisecond)})
+		c.NoError(c.nodes["a"].SetPeers([]string{"a", "b"}))
+		c.sleep(150 * time.Millisecond) // b has shown its cursors, but has not sent its update
+		c.crash("b")
+		c.sleep(time.Minute)
+		c.NoError(c.nodes["a"].SetPeers([]string{"a"}))
+		c.NoError(c.nodes["a"].Ready(c.within(5 * time.Minute)))
+	})
+}
