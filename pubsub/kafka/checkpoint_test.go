@@ -62,7 +62,7 @@ func TestMetadataAlwaysFits(t *testing.T) {
 			full.heads = append(full.heads, listedHead{i * distance, 255})
 		}
 		metadata := full.metadata(topic, 0)
-		require.LessOrEqual(t, len(metadata), 4096)
+		require.LessOrEqual(t, len(metadata)+originLength, 4096)
 		got, err := parseCommit(topic, 0, 0, metadata)
 		require.NoError(t, err)
 		n := len(got.heads)
@@ -78,12 +78,18 @@ func TestNoOwnerSkipsAnUnsettledRecord(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 2))
 		const size = 120
 		log, settled := map[int64]string{}, map[int64]bool{} // the keys by offset
+		latest := map[string]int64{}
 		keys := 1 + random.IntN(20)
 		for offset := range int64(size) {
 			log[offset] = strings.TrimPrefix(strconv.Itoa(random.IntN(keys+1)), "0")
 		}
 		var offset int64
 		metadata, faults := "", seed%2 == 0
+		commit := func(p *partition) (released []*record) {
+			c, held := p.checkpoint()
+			offset, metadata = c.offset(), c.metadata(topic, 0)
+			return p.release(held)
+		}
 		for owner := range 20 {
 			if faults && random.IntN(3) == 0 {
 				metadata = damage(random, metadata)
@@ -93,7 +99,11 @@ func TestNoOwnerSkipsAnUnsettledRecord(t *testing.T) {
 			}
 			c, _ := parseCommit(topic, 0, offset, metadata)
 			p := newPartition(0, c, time.Time{})
-			for o := offset; o < size; o++ {
+			readTo := int64(size)
+			if owner < 19 && random.IntN(2) == 0 { // an outage
+				readTo = offset + random.Int64N(30)
+			}
+			for o := offset; o < readTo; o++ {
 				if key, ok := log[o]; ok {
 					p.add([]*record{{offset: o, key: key}}, size, time.Time{})
 				}
@@ -102,15 +112,19 @@ func TestNoOwnerSkipsAnUnsettledRecord(t *testing.T) {
 			if owner == 19 {
 				steps = 100 * size
 			}
-			runOwner(random, p, steps, func(r *record) {
+			runOwner(random, p, steps, commit, func(r *record) {
 				for o := range r.offset {
 					key, exists := log[o]
 					require.False(t, exists && key == r.key && key != "" && !settled[o], "%d runs before %d", r.offset, o)
 				}
-				settled[r.offset] = true
+				if !faults && r.key != "" {
+					require.GreaterOrEqual(t, r.offset, latest[r.key], "the key has gone back")
+				}
+				settled[r.offset], latest[r.key] = true, r.offset
 			})
-			c, _ = p.checkpoint()
-			offset, metadata = c.offset(), c.metadata(topic, 0)
+			if random.IntN(2) == 0 { // otherwise a crash
+				commit(p)
+			}
 		}
 		for o := range log {
 			require.True(t, settled[o], "offset %d is skipped", o)
@@ -119,7 +133,7 @@ func TestNoOwnerSkipsAnUnsettledRecord(t *testing.T) {
 }
 
 // runOwner reaches, settles and commits in a random order.
-func runOwner(random *rand.Rand, p *partition, steps int, handle func(*record)) {
+func runOwner(random *rand.Rand, p *partition, steps int, commit func(*partition) []*record, handle func(*record)) {
 	var ready []*record
 	for range steps {
 		switch step := random.IntN(6); {
@@ -128,11 +142,7 @@ func runOwner(random *rand.Rand, p *partition, steps int, handle func(*record)) 
 				ready = append(ready, head)
 			}
 		case step == 3:
-			if len(p.fetched) == 0 {
-				p.checkReplay(time.Time{}.Add(replayPatience))
-			}
-			_, held := p.checkpoint()
-			ready = append(ready, p.release(held)...)
+			ready = append(ready, commit(p)...)
 		case step > 3 && len(ready) > 0:
 			i := random.IntN(len(ready))
 			handle(ready[i])
@@ -160,8 +170,12 @@ func damage(random *rand.Rand, metadata string) string {
 func FuzzParseCommit(f *testing.F) {
 	f.Add(int64(5), []byte{1, 5, 2, 0, 1, 7, 100})
 	f.Add(int64(0), []byte(checkpoint{end: 0}.metadata(topic, 0)))
+	f.Add(int64(0), []byte(checkpoint{end: 0}.metadata(topic, 0)+origin{1, 2}.suffix()))
 	f.Fuzz(func(t *testing.T, offset int64, data []byte) {
 		for _, metadata := range []string{string(data), metadataPrefix + string(data), sealed(data)} {
+			if o := parseOrigin(metadata); o != (origin{}) {
+				require.True(t, strings.HasSuffix(metadata, o.suffix()))
+			}
 			c, err := parseCommit(topic, 0, offset, metadata)
 			if err != nil || metadata == "" {
 				require.Equal(t, checkpoint{end: offset}, c)

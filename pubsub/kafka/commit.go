@@ -15,6 +15,12 @@ import (
 // commitInterval is the time between commits for which nothing waits, and the pause after a failure.
 const commitInterval = 100 * time.Millisecond
 
+// Kafka stores a request as one batch with a record for each partition, and refuses one of 1 MiB.
+const (
+	maxCommitBytes = 512 << 10
+	commitOverhead = 100 // of a record, beside the names and the metadata
+)
+
 // commitLoop makes all commits of the member, one at a time.
 func (m *member) commitLoop(ctx context.Context) {
 	ticker := time.NewTicker(commitInterval)
@@ -60,17 +66,33 @@ func (m *member) commitLoop(ctx context.Context) {
 // sendCommit does not use the commit functions of the client. Those wait while the group
 // rebalances, which takes a whole session after a crash, and all keys would wait with them.
 func (m *member) sendCommit(ctx context.Context, c commit, generation int32) error {
-	topic := kmsg.OffsetCommitRequestTopic{Topic: m.topic, TopicID: m.topicIDs.records}
-	for _, part := range c.parts {
+	var partitions []kmsg.OffsetCommitRequestTopicPartition
+	size, suffix := 0, m.origin.suffix()
+	for i, part := range c.parts {
 		p := kmsg.NewOffsetCommitRequestTopicPartition()
 		p.Partition, p.Offset = part.partition.id, part.checkpoint.offset()
 		p.LeaderEpoch = part.checkpoint.epoch
-		p.Metadata = new(part.checkpoint.metadata(m.topic, p.Partition))
-		topic.Partitions = append(topic.Partitions, p)
+		p.Metadata = new(part.checkpoint.metadata(m.topic, p.Partition) + suffix)
+		partitions = append(partitions, p)
+		size += commitOverhead + len(m.Name) + len(m.topic) + len(*p.Metadata)
+		if size < maxCommitBytes && i < len(c.parts)-1 {
+			continue
+		}
+		if err := m.commitPartitions(ctx, partitions, c.memberID, generation); err != nil {
+			return err
+		}
+		partitions, size = nil, 0
+	}
+	return nil
+}
+
+func (m *member) commitPartitions(ctx context.Context, partitions []kmsg.OffsetCommitRequestTopicPartition, memberID string, generation int32) error {
+	if m.topicIsMissing.Load() {
+		return fmt.Errorf("a broker does not know topic %s", m.topic)
 	}
 	request := kmsg.NewPtrOffsetCommitRequest()
-	request.Group, request.MemberID, request.Generation = m.Name, c.memberID, generation
-	request.Topics = []kmsg.OffsetCommitRequestTopic{topic}
+	request.Group, request.MemberID, request.Generation = m.Name, memberID, generation
+	request.Topics = []kmsg.OffsetCommitRequestTopic{{Topic: m.topic, TopicID: m.topicID, Partitions: partitions}}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	response, err := request.RequestWith(ctx, m.client)
@@ -86,8 +108,8 @@ func (m *member) sendCommit(ctx context.Context, c commit, generation int32) err
 			stored++
 		}
 	}
-	if stored != len(c.parts) {
-		return fmt.Errorf("the broker has answered for %d of %d partitions", stored, len(c.parts))
+	if stored != len(partitions) {
+		return fmt.Errorf("the broker has answered for %d of %d partitions", stored, len(partitions))
 	}
 	return nil
 }

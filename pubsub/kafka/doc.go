@@ -9,8 +9,8 @@
 // options configure TLS and SASL. The package is no pubsub.Broker: produce with franz-go, and
 // operate with Kafka's tools. A [Monitor] shows why a consumer makes no progress.
 //
-// The package is not tested against a real Kafka. Its tests run against kfake and the mock cluster
-// of librdkafka, and docs/kafka.md shows how to run them against your cluster.
+// The package is tested against Apache Kafka 4.1 and 4.4. docs/kafka.md shows how to test it against
+// your cluster.
 //
 // # Guarantees
 //
@@ -24,6 +24,7 @@
 //   - One key handles one record for each commit. If a commit takes 5 ms, that is 200 a second.
 //   - Processes beyond the number of partitions are idle. Adding partitions breaks the order of keys.
 //   - A partition stops when 500 of its keys are unfinished, or 32 MiB of records wait behind them.
+//     It stops earlier if the partitions of the call have used up their common 96 MiB.
 //   - A crash does not count as a delivery, so a record that kills its process never becomes a dead letter.
 //   - Back-offs and pubsub.Postpone end when a partition moves to another consumer.
 //   - Retention and compaction delete unsettled records too. Keys can then go back.

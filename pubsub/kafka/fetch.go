@@ -14,17 +14,58 @@ import (
 // wholeTopic is the partition that the client names for an error of all partitions.
 const wholeTopic = -1
 
-// fetchLoop moves records from the client into the window. It never waits for handlers, because
-// each poll holds up rebalances. The window pauses the partitions that have enough records.
-func (m *member) fetchLoop(ctx context.Context) {
-	for {
-		fetches := m.client.PollFetches(ctx)
-		if ctx.Err() != nil {
-			m.client.AllowRebalance()
-			return
+// fetchErrorPause is the pause of a partition after an error. The client would fetch again at once.
+const fetchErrorPause = 250 * time.Millisecond
+
+// fetchLoop moves records from the client into the window. It never waits for handlers. The window
+// pauses the partitions that have enough records.
+func (m *member) fetchLoop(ctx context.Context, limitFetches func()) {
+	for ctx.Err() == nil {
+		m.poll(ctx)
+		limitFetches()
+	}
+}
+
+// A poll is one call of PollFetches.
+type poll struct {
+	cancel context.CancelFunc
+	ended  chan struct{} // its records are in the window
+}
+
+func (m *member) poll(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	p := &poll{cancel, make(chan struct{})}
+	defer close(p.ended)
+	m.latestPoll.Store(p)
+	m.client.PollFetches(ctx).EachPartition(m.takeFetch)
+	m.client.AllowRebalance() // the caller may have passed kgo.BlockRebalanceOnPoll
+}
+
+// endPoll returns when no record of an earlier assignment can enter the window any more.
+func (m *member) endPoll(ctx context.Context) error {
+	if p := m.latestPoll.Load(); p != nil {
+		p.cancel()
+		select {
+		case <-p.ended:
+		case <-ctx.Done():
 		}
-		fetches.EachPartition(m.takeFetch)
-		m.client.AllowRebalance()
+	}
+	return ctx.Err()
+}
+
+// fetchLimiter returns a function that fits the next fetches to the unused memory, within the
+// limits of the caller's options. The first fetches are small, because they may be compressed well.
+func (m *member) fetchLimiter() func() {
+	maxBytes, _ := m.client.OptValue(kgo.FetchMaxBytes).(int32)
+	maxPartitionBytes, _ := m.client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
+	expansion := 32.0
+	return func() {
+		if measured, ok := m.batches.takeExpansion(); ok {
+			expansion = measured
+		}
+		onWire := func(memory int) int32 { return 1 + int32(float64(memory)/expansion) }
+		m.client.UpdateFetchMaxBytes(min(maxBytes, onWire(maxResponseBytes)), min(maxPartitionBytes, onWire(m.window.divideBudget())))
 	}
 }
 
@@ -35,6 +76,7 @@ func (m *member) takeFetch(f kgo.FetchTopicPartition) {
 	session, isSession := errors.AsType[*kgo.ErrGroupSession](f.Err)
 	loss, isLoss := errors.AsType[*kgo.ErrDataLoss](f.Err)
 	switch {
+	case errors.Is(f.Err, context.Canceled), errors.Is(f.Err, kgo.ErrClientClosed): // the poll has ended
 	case isSession:
 		m.report(groupProblem, fmt.Errorf("cannot be a member of group %s: %w", m.Name, session.Err))
 	case isLoss:
@@ -42,6 +84,7 @@ func (m *member) takeFetch(f kgo.FetchTopicPartition) {
 	case f.Err != nil && f.Partition == wholeTopic:
 		m.report(fetchProblem(wholeTopic), fmt.Errorf("cannot read topic %s: %w", m.topic, f.Err))
 	case f.Err != nil:
+		m.window.delayFetch(f.Partition)
 		m.report(fetchProblem(f.Partition), fmt.Errorf("cannot read partition %d of topic %s: %w", f.Partition, m.topic, f.Err))
 	default:
 		m.problems.set(fetchProblem(f.Partition), nil)

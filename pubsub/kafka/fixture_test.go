@@ -4,13 +4,16 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"flag"
 	"log/slog"
 	"math"
 	"net"
+	"os"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,8 +22,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 	"go.uber.org/goleak"
 
+	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/pubsub"
 )
 
@@ -48,8 +53,13 @@ type cluster struct {
 	delayedCommit            atomic.Pointer[kmsg.OffsetCommitRequest]
 }
 
+var oldRequests = flag.Bool("kafka39", false, "let kfake speak the request versions of Kafka 3.9 instead of the newest")
+
 // inCluster runs a test in virtual time.
 func inCluster(t *testing.T, partitions int32, test func(*testing.T, *cluster), opts ...kfake.Opt) {
+	if *oldRequests {
+		opts = append(opts, kfake.MaxVersions(kversion.V3_9_0()))
+	}
 	synctest.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, network: &kfake.VirtualNetwork{}}
 		c.Cluster = kfake.MustCluster(append([]kfake.Opt{
@@ -68,6 +78,7 @@ func inCluster(t *testing.T, partitions int32, test func(*testing.T, *cluster), 
 		c.lostFrom.Store(math.MaxInt64)
 		c.ControlKey(int16(kmsg.OffsetForLeaderEpoch), c.onEpochEnd)
 		test(t, c)
+		require.LessOrEqual(t, c.longestMetadata.Load(), int64(maxMetadata), "kfake has no limit")
 	})
 }
 
@@ -153,6 +164,16 @@ func (c *cluster) produce(records ...*kgo.Record) {
 	require.NoError(c.t, client.ProduceSync(c.t.Context(), records...).FirstErr())
 }
 
+// produceTo stores records in one partition.
+func (c *cluster) produceTo(partition int32, records ...*kgo.Record) {
+	for _, r := range records {
+		r.Partition = partition
+	}
+	client := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+	defer client.Close()
+	require.NoError(c.t, client.ProduceSync(c.t.Context(), records...).FirstErr())
+}
+
 // readAll returns the records that a topic has.
 func (c *cluster) readAll(topic string) (records []*kgo.Record) {
 	client := c.client(kgo.ConsumeTopics(topic))
@@ -189,10 +210,11 @@ func (c *cluster) commitWithEpoch(offset int64, epoch int32, metadata string) {
 // A process is a running call of Consume.
 type process struct {
 	Monitor
-	cancel context.CancelFunc
-	done   chan struct{}
-	err    error
-	cut    atomic.Bool // its network is down
+	cancel  context.CancelFunc
+	done    chan struct{}
+	err     error
+	cut     atomic.Bool // its network is down
+	refused atomic.Bool // the brokers close its connections, and refuse new ones
 
 	mu      sync.Mutex
 	log     bytes.Buffer
@@ -273,24 +295,31 @@ func (p *process) dialer(network *kfake.VirtualNetwork) func(context.Context, st
 		if p.cut.Load() {
 			return nil, &net.OpError{Op: "dial", Net: kind, Err: errCut}
 		}
+		if p.refused.Load() {
+			return nil, &net.OpError{Op: "dial", Net: kind, Err: os.NewSyscallError("connect", syscall.ECONNREFUSED)}
+		}
 		conn, err := network.DialContext(ctx, kind, address)
 		if err != nil {
 			return nil, err
 		}
-		return cuttableConn{conn, &p.cut}, nil
+		return cuttableConn{conn, &p.cut, &p.refused}, nil
 	}
 }
 
 // A cuttableConn loses requests and responses during a cut.
 type cuttableConn struct {
 	net.Conn
-	cut *atomic.Bool
+	cut, refused *atomic.Bool
 }
 
 func (c cuttableConn) Write(b []byte) (int, error) {
 	if c.cut.Load() {
 		time.AfterFunc(10*time.Second, func() { c.Close() }) // as after TCP's keep-alive
 		return len(b), nil
+	}
+	if c.refused.Load() {
+		c.Close()
+		return 0, net.ErrClosed
 	}
 	return c.Conn.Write(b)
 }
@@ -313,6 +342,18 @@ func postponing(which func(n int) bool) pubsub.Handler {
 		return nil
 	}
 }
+
+// working returns a handler that takes some time for some messages.
+func working(d time.Duration, which func(n int) bool) pubsub.Handler {
+	return func(ctx context.Context, m pubsub.Message) error {
+		if which(numberOf(m)) {
+			return wait.Sleep(ctx, d)
+		}
+		return nil
+	}
+}
+
+func isZero(n int) bool { return n == 0 }
 
 func always(int) bool { return true }
 

@@ -84,12 +84,12 @@ func (m *member) countLetters(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	name := DeadLetterTopic(m.topic, m.Name)
-	topics, err := m.describeTopics(ctx, name)
+	topic, _, err := m.describeTopic(ctx, name)
 	if err != nil {
 		return
 	}
 	var ids []int32
-	for _, p := range topics[0].Partitions {
+	for _, p := range topic.Partitions {
 		ids = append(ids, p.Partition)
 	}
 	starts, ends, err := m.findBounds(ctx, name, ids)

@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/internal/wait"
@@ -24,10 +27,16 @@ const (
 // A member is one client in the group. It does the I/O for its window.
 type member struct {
 	settings
-	client   *kgo.Client
-	window   *window
-	problems *problems
-	topicIDs topicIDs
+	client     *kgo.Client
+	window     *window
+	problems   *problems
+	batches    batchMeter
+	latestPoll atomic.Pointer[poll]
+
+	// The IDs tell topics from earlier ones with the same names. They are zero before Kafka 2.8.
+	topicID, letterTopicID [16]byte
+	origin                 origin
+	topicIsMissing         atomic.Bool
 
 	recheckTopics chan struct{}
 	stopping      context.Context // ends with the context of Consume, or with the first failure
@@ -60,8 +69,11 @@ func runMember(ctx context.Context, s settings) error {
 	var loops sync.WaitGroup
 	err = m.awaitTopics()
 	if err == nil {
+		limitFetches := m.fetchLimiter()
+		limitFetches()
 		m.client.AddConsumeTopics(m.topic) // joins the group
-		for _, loop := range []func(context.Context){m.fetchLoop, m.commitLoop, m.letterLoop, m.logEndLoop, m.watchLoop} {
+		loops.Go(func() { m.fetchLoop(clientCtx, limitFetches) })
+		for _, loop := range []func(context.Context){m.commitLoop, m.letterLoop, m.logEndLoop, m.startLoop, m.watchLoop} {
 			loops.Go(func() { loop(clientCtx) })
 		}
 		err = m.runHandlers()
@@ -104,20 +116,42 @@ func (m *member) leave(ctx context.Context) error {
 	err := m.handOver(ctx, m.window.partitionIDs(), 0)
 	ctx, cancel := context.WithTimeout(ctx, leaveTimeout)
 	defer cancel()
-	_ = m.client.LeaveGroupContext(ctx) // after a failure, the group waits for the end of the session
+	var direct sync.WaitGroup
+	direct.Go(func() { m.leaveDuringJoin(ctx) })
+	if err := m.client.LeaveGroupContext(ctx); err != nil && !errors.Is(err, kerr.UnknownMemberID) {
+		m.Logger.WarnContext(ctx, "kafka: cannot leave the group, which may wait until the session ends", "error", err)
+	}
+	cancel()
+	direct.Wait()
 	return err
+}
+
+// leaveDuringJoin leaves the group if the client does not do so soon. The client first waits for
+// the answer to its join, which takes as long as the rebalance. Kafka answers when the member has left.
+func (m *member) leaveDuringJoin(ctx context.Context) {
+	for wait.Slept(ctx, leaveTimeout/8) {
+		request := kmsg.NewPtrLeaveGroupRequest()
+		request.Group = m.Name
+		request.MemberID, _ = m.client.GroupMetadata()
+		request.Members = []kmsg.LeaveGroupRequestMember{{MemberID: request.MemberID}}
+		if request.MemberID != "" {
+			_, _ = request.RequestWith(ctx, m.client) // after a failure, LeaveGroupContext fails too
+		}
+	}
 }
 
 // awaitTopics waits until Kafka confirms that both topics exist.
 func (m *member) awaitTopics() error {
 	for {
-		ids, err := m.findTopics(m.stopping)
+		err := m.findTopics(m.stopping)
 		if m.stopping.Err() != nil {
+			if errors.Is(err, pubsub.ErrNotFound) {
+				m.problems.set(topicsProblem, err)
+			}
 			return errors.Join(contexterror.Of(m.stopping), m.problems.err())
 		}
 		m.report(topicsProblem, err)
 		if err == nil {
-			m.topicIDs = ids
 			return nil
 		}
 		_ = wait.Sleep(m.stopping, retryPause) // the next round notices the end
@@ -130,10 +164,13 @@ func (m *member) watchLoop(ctx context.Context) {
 		m.problems.set(lettersStuck, m.window.stuckLetters())
 		m.problems.set(handlersStuck, m.window.stuckHandlers())
 		m.problems.set(partitionStopped, m.window.stoppedPartitions())
+		m.problems.set(offsetsStuck, m.window.stuckOffsets())
 		m.problems.expire()
 		select {
 		case <-m.recheckTopics:
-			m.checkTopicsRemain(ctx)
+			if m.checkTopicRemains(ctx) == nil {
+				m.checkLetterTopicRemains(ctx)
+			}
 		default:
 		}
 	}

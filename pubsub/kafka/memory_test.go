@@ -1,16 +1,19 @@
 package kafka
 
 import (
+	"bytes"
 	"context"
 	"flag"
 	"fmt"
 	"runtime"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/pubsub"
 )
 
@@ -63,4 +66,62 @@ func TestMemoryIsBoundedForEachPartition(t *testing.T) {
 		require.Less(t, drained, int64(8<<20))
 		t.Logf("%d records: %d MiB while the partition is stopped, %d MiB afterwards", *backlog, stopped>>20, drained>>20)
 	})
+}
+
+// Four partitions wait behind a postponed key, and use up the budget. The fifth has one too.
+func TestStoppedPartitionsLeaveMemoryForTheOthers(t *testing.T) {
+	inCluster(t, 5, func(t *testing.T, c *cluster) {
+		for id := range int32(4) {
+			c.produceTo(id, padded(numbered(0, 400, 1), 100<<10)...)
+		}
+		p := c.start(pubsub.Group{Concurrent: 8}, postponing(isZero))
+		time.Sleep(2 * logEndInterval)
+		require.ErrorContains(t, p.Err(), "(4 partitions have stopped)")
+		require.Less(t, p.unsettledBytes(), memoryBudget+maxResponseBytes)
+		require.True(t, p.Status().WindowFull)
+		c.produceTo(4, padded(numbered(0, 300, 300), 100<<10)...)
+		settle()
+		require.Equal(t, numbers(1, 299), p.sortedNumbers())
+	})
+}
+
+func padded(records []*kgo.Record, size int) []*kgo.Record {
+	for _, r := range records {
+		r.Value = append(r.Value, bytes.Repeat([]byte{' '}, size-len(r.Value))...)
+	}
+	return records
+}
+
+// The records are compressed well, so kfake needs little memory, and a fetch of 1 MiB would need much.
+func TestABacklogOfManyPartitionsFitsTheBudget(t *testing.T) {
+	const partitions = 100
+	inCluster(t, partitions, func(t *testing.T, c *cluster) {
+		for id := range int32(partitions) {
+			c.produceTo(id, padded(numbered(0, 100, 20), 32<<10)...)
+		}
+		before := liveHeap()
+		var served [partitions]atomic.Bool
+		c.start(pubsub.Group{Concurrent: 64}, func(ctx context.Context, m pubsub.Message) error {
+			id, _ := Split(m.Offset)
+			served[id].Store(true)
+			return wait.Sleep(ctx, time.Second)
+		})
+		var peak int64
+		for range 10 {
+			time.Sleep(time.Second)
+			peak = max(peak, liveHeap()-before)
+		}
+		t.Logf("%d MiB", peak>>20)
+		require.Less(t, peak, int64(256<<20))
+		for id := range served {
+			require.True(t, served[id].Load(), "partition %d starves", id)
+		}
+	})
+}
+
+func (p *process) unsettledBytes() int {
+	w, _ := p.parts()
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return memoryBudget - w.unusedBytes
 }

@@ -59,7 +59,8 @@ func (m *Monitor) Status() pubsub.Status {
 
 // Err returns nil if the consumer is a member of its group, and nothing is known to hold it up.
 // Otherwise the error has a line for each problem, causes first: an unreachable broker, failing
-// commits or fetches, dead letters that wait, handlers that all hang, or a stopped partition.
+// commits or fetches, a transaction that stays open, dead letters that wait, handlers that all
+// hang, or a stopped partition.
 func (m *Monitor) Err() error {
 	_, problems := m.parts()
 	if problems == nil {

@@ -3,8 +3,10 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -37,10 +39,13 @@ func (m *member) logEndLoop(ctx context.Context) {
 		if ctx.Err() != nil {
 			return
 		}
-		m.window.setBounds(starts, ends)
+		stalled := m.window.setBounds(starts, ends)
 		m.report(leaderProblem, err)
 		if err == nil {
 			m.endFetchProblems(ids)
+		}
+		if err := m.explainStalls(ctx, stalled); ctx.Err() == nil {
+			m.problems.set(stallProblem, err)
 		}
 		m.countLetters(ctx)
 	}
@@ -55,30 +60,52 @@ func (m *member) findBounds(ctx context.Context, name string, ids []int32) (star
 	return starts, ends, cmp.Or(endErr, startErr)
 }
 
-// findStarts returns where partitions without a commit begin. A Since becomes an offset at once, so
-// that the first commit stores it. Otherwise a restart with a later Since would skip records.
+// findStarts returns where partitions without a commit begin, and the error of one of those that
+// have failed. A Since becomes an offset at once, so that the first commit stores it. Otherwise a
+// restart with a later Since would skip records.
 func (m *member) findStarts(ctx context.Context, ids []int32) (map[int32]int64, error) {
-	starts := map[int32]int64{}
-	for _, id := range ids {
-		starts[id] = noOffset
-	}
 	since, ok := m.Start.(pubsub.Since)
 	if !ok {
+		starts := map[int32]int64{}
+		for _, id := range ids {
+			starts[id] = noOffset
+		}
 		return starts, nil
 	}
 	// The end counts if no record is late enough. It comes first, so that no record falls between.
-	for _, timestamp := range []int64{atLogEnd, max(time.Time(since).UnixMilli(), 0)} {
-		offsets, err := m.listOffsets(ctx, m.topic, ids, timestamp, readCommitted)
-		if err != nil {
-			return nil, fmt.Errorf("looking up Group.Start: %w", err)
+	ends, endErr := m.listOffsets(ctx, m.topic, ids, atLogEnd, readCommitted)
+	starts, err := m.listOffsets(ctx, m.topic, slices.Collect(maps.Keys(ends)), max(time.Time(since).UnixMilli(), 0), readCommitted)
+	for id, start := range starts {
+		if start == noOffset {
+			starts[id] = ends[id]
 		}
-		maps.Copy(starts, offsets)
+	}
+	if err := cmp.Or(endErr, err); err != nil {
+		return starts, fmt.Errorf("looking up Group.Start: %w", err)
 	}
 	return starts, nil
 }
 
+// errStartFound ends a member that can now read a partition which it had to leave out. Only a new
+// client adds that partition.
+var errStartFound = errors.New("kafka: the leader of a partition has answered where Group.Start is")
+
+// startLoop asks again for the partitions for which findStarts has failed.
+func (m *member) startLoop(ctx context.Context) {
+	for wait.Slept(ctx, retryPause) {
+		starts, err := m.findStarts(ctx, m.window.withoutStart())
+		switch {
+		case ctx.Err() != nil:
+		case len(starts) > 0 && m.stopping.Err() == nil:
+			m.fail(errStartFound)
+		default:
+			m.report(startProblem, err)
+		}
+	}
+}
+
 // listOffsets returns the offsets that partitions have for a timestamp, and the error of one of
-// the partitions that have failed.
+// the partitions that have failed. The offset is noOffset if no record is late enough.
 func (m *member) listOffsets(ctx context.Context, name string, ids []int32, timestamp int64, isolation int8) (map[int32]int64, error) {
 	if len(ids) == 0 {
 		return nil, nil
@@ -103,8 +130,8 @@ func (m *member) listOffsets(ctx context.Context, name string, ids []int32, time
 		for _, p := range t.Partitions {
 			if p.ErrorCode != 0 {
 				err = fmt.Errorf("cannot read partition %d of topic %s: %w", p.Partition, name, kerr.ErrorForCode(p.ErrorCode))
-			} else if p.Offset >= 0 {
-				offsets[p.Partition] = p.Offset
+			} else if p.Offset >= 0 || timestamp >= 0 {
+				offsets[p.Partition] = max(p.Offset, noOffset)
 			}
 		}
 	}

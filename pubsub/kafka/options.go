@@ -69,18 +69,18 @@ func checkOptions(opts []kgo.Opt) error {
 func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
 	defaults := []kgo.Opt{
 		kgo.FetchMaxWait(500 * time.Millisecond), // a resumed partition waits for the running fetch
+		kgo.RequestRetries(1000),                 // so that heartbeats are retried for a whole session
 		kgo.ProducerLinger(0),
 		kgo.ProducerBatchMaxBytes(maxUnsettledBytes), // the topic decides how large a dead letter may be
 	}
 	required := []kgo.Opt{
 		kgo.WithContext(ctx),
-		kgo.WithHooks(connectHook{m}),
+		kgo.WithHooks(connectHook{m}, &m.batches),
 		kgo.ConsumerGroup(m.Name),
 		kgo.DisableAutoCommit(),
 		kgo.SessionTimeout(m.session()),
 		kgo.HeartbeatInterval(time.Second),
 		kgo.RebalanceTimeout(m.session() + min(m.Grace, 24*time.Hour) + time.Minute),
-		kgo.BlockRebalanceOnPoll(), // so that no record of an earlier assignment enters a later one
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.KeepControlRecords(), // a commit must pass the marker at the end of a transaction
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

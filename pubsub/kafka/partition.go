@@ -9,10 +9,8 @@ import (
 const (
 	// maxUnsettledBytes limits the heads of a partition and the records behind them.
 	maxUnsettledBytes = 32 << 20
-	// maxFetchedBytes is the size of the records read ahead at which fetching pauses.
+	// maxFetchedBytes limits the records that a partition reads ahead.
 	maxFetchedBytes = 4 << 20
-	// replayPatience is how long a partition waits for the rest of the range of its checkpoint.
-	replayPatience = 30 * time.Second
 	// noOffset is the position of a partition that has neither a commit nor a record yet.
 	noOffset = -1
 )
@@ -26,21 +24,24 @@ type partition struct {
 	fetched          []*record // not reached yet
 	fetchedBytes     int
 	fetchedAt        time.Time
-	fetchedTo        int64 // the offset after the last fetched record, or noOffset
-	logStart, logEnd int64 // as far as they are known
+	fetchedTo        int64     // the offset after the last fetched record, or noOffset
+	logStart, logEnd int64     // as far as they are known
+	emptyTo          int64     // the leader has said that it has no record from fetchedTo to this offset
+	behindSince      time.Time // since then, it has been fetched without a result although it is behind its end
+	fetchAgainAt     time.Time // the end of the pause after an error
 
 	next      int64 // the offset after the last reached record, or noOffset
 	epoch     int32 // of the last reached record, or noEpoch
 	heads     map[int64]*record
+	ready     []*record // the heads that the replay has found, until a handler is free
 	keys      map[string]*keyQueue
 	held      []*keyQueue // their previous head is settled, but not committed
 	heldHeads int         // how many of those have a head
 	bytes     int         // of the reached records that are unsettled, and of the held keys
 	movedAt   time.Time   // the latest fetch into an empty queue, or settling of a record
 
-	replay       *replay // nil when the range of the first checkpoint is read
-	replayGaveUp bool    // commits no longer wait for that
-	dropped      int     // heads that the replay has not found, and offsets deleted before their fetch
+	replay  *replay // nil when the range of the first checkpoint is read
+	dropped int     // heads that the replay has not found, and offsets deleted before their fetch
 
 	version, committed uint64 // they differ if the checkpoint has changed since the last commit
 	paused, leaving    bool
@@ -81,11 +82,10 @@ func (p *partition) noteJump(first, logStart int64) (dropped int, wentBack bool)
 
 // add takes the records of a fetch, of which there is at least one.
 func (p *partition) add(records []*record, logEnd int64, now time.Time) {
-	p.logEnd = logEnd
+	p.logEnd, p.emptyTo, p.behindSince = logEnd, 0, time.Time{}
 	// Without epochs, only the end of the log can show that Kafka has lost records.
 	if p.replay != nil && p.replay.checkpoint.epoch == noEpoch && logEnd < p.replay.checkpoint.end {
-		p.replay = nil
-		p.version++
+		p.endReplay()
 	}
 	if p.next == noOffset {
 		p.next = records[0].offset
@@ -131,6 +131,7 @@ func (p *partition) reach() *record {
 		q.records = append(q.records, r)
 		if len(q.records) == 1 {
 			p.holdHead(r)
+			p.unlist(q)
 		}
 		return nil
 	}
@@ -148,12 +149,12 @@ func (p *partition) isUnsettled(r *record) bool {
 		return true
 	}
 	if r.offset < p.next || !replay.covers(r) {
-		p.dropped += replay.missingBefore(r)
-		p.replay = nil
+		p.dropped += replay.missingBefore(r.offset)
+		p.endReplay()
 		return true
 	}
 	if r.offset+1 == replay.checkpoint.end {
-		p.replay = nil
+		p.endReplay()
 	}
 	return replay.isUnsettled(r)
 }
@@ -175,32 +176,86 @@ func (p *partition) settle(r *record, now time.Time) {
 	}
 	q.records[0] = nil
 	q.records = q.records[1:]
-	p.held = append(p.held, q)
-	p.bytes += q.size()
-	if len(q.records) > 0 {
+	switch {
+	case len(q.records) > 0:
 		p.holdHead(q.records[0])
+		p.hold(q)
+	case p.replay != nil:
+		p.replay.settled[q] = listHead(r)
+	default:
+		p.hold(q)
 	}
 }
 
-// isReplaying reports whether the partition must keep its first checkpoint. A new one could not say
-// which records in the rest of that range are settled.
-func (p *partition) isReplaying() bool { return p.replay != nil && !p.replayGaveUp }
+// hold makes a key wait for the next commit.
+func (p *partition) hold(q *keyQueue) {
+	p.held = append(p.held, q)
+	p.bytes += q.size()
+}
 
-// checkReplay stops waiting for the end of the range if no records come, because compaction may
-// have deleted it. The replay goes on, but a later owner would repeat the rest of the range.
-func (p *partition) checkReplay(now time.Time) {
-	if p.isReplaying() && len(p.fetched) == 0 && now.Sub(p.fetchedAt) >= replayPatience {
-		p.replayGaveUp = true
-		p.version++
+// unlist lets the next commit store that the previous head of a key is settled, if the replay has kept it.
+func (p *partition) unlist(q *keyQueue) {
+	if p.replay == nil {
+		return
 	}
+	if _, ok := p.replay.settled[q]; ok {
+		delete(p.replay.settled, q)
+		p.hold(q)
+	}
+}
+
+func (p *partition) endReplay() {
+	for q := range p.replay.settled {
+		p.hold(q)
+	}
+	p.replay = nil
+	p.version++
+}
+
+// advanceReplay reaches the fetched records of the replay at once, so that results need not wait
+// until handlers are free for all of its heads.
+func (p *partition) advanceReplay() {
+	for p.replay != nil && p.canReach() {
+		if head := p.reach(); head != nil {
+			p.ready = append(p.ready, head)
+		}
+	}
+}
+
+// nextHead reaches records until one may run, and returns nil if there is none.
+func (p *partition) nextHead() (head *record) {
+	if len(p.ready) > 0 && !p.leaving {
+		head, p.ready[0] = p.ready[0], nil
+		p.ready = p.ready[1:]
+	}
+	for head == nil && p.canReach() {
+		head = p.reach()
+	}
+	return head
+}
+
+// unread returns the first offset that may have a record which is not fetched.
+func (p *partition) unread() int64 { return max(p.fetchedTo, p.emptyTo) }
+
+// noteGap takes the leader's answer that retention or compaction has left no unread record before
+// an offset. That ends a replay whose last records are deleted. Silence never does.
+func (p *partition) noteGap(end int64) {
+	p.emptyTo = end
+	if p.replay == nil || len(p.fetched) > 0 || end < p.replay.checkpoint.end {
+		return
+	}
+	c := p.replay.checkpoint
+	p.dropped += p.replay.missingBefore(end)
+	p.next, p.fetchedTo, p.epoch = c.end, c.end, c.epoch
+	p.endReplay()
 }
 
 // checkpoint returns what to commit, and for how many of the held keys that stores the last result.
 func (p *partition) checkpoint() (c checkpoint, held int) {
-	if p.isReplaying() {
-		return p.replay.checkpoint, 0
-	}
 	c = checkpoint{heads: make([]listedHead, 0, len(p.heads)), end: p.next, epoch: p.epoch}
+	if p.replay != nil {
+		c = p.replay.rest()
+	}
 	for _, r := range p.heads {
 		c.heads = append(c.heads, listHead(r))
 	}
@@ -235,10 +290,5 @@ func (p *partition) unreached() int {
 // needsCommit reports whether a commit would store anything new.
 func (p *partition) needsCommit() bool { return p.next != noOffset && p.version != p.committed }
 
-// shouldPause reports whether the partition has read far enough ahead.
-func (p *partition) shouldPause() bool {
-	if p.paused {
-		return p.fetchedBytes > maxFetchedBytes/2
-	}
-	return p.fetchedBytes > maxFetchedBytes
-}
+// size estimates the memory of the partition's records.
+func (p *partition) size() int { return p.bytes + p.fetchedBytes }

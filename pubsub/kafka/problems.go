@@ -20,8 +20,11 @@ type subject struct {
 var (
 	topicsProblem    = subject{rank: 1}
 	groupProblem     = subject{rank: 2}
+	offsetsStuck     = subject{rank: 2, id: 1}
 	commitProblem    = subject{rank: 3}
 	leaderProblem    = subject{rank: 5}
+	startProblem     = subject{rank: 5, id: 1}
+	stallProblem     = subject{rank: 5, id: 2}
 	lettersProblem   = subject{rank: 6}
 	lettersStuck     = subject{rank: 7}
 	handlersStuck    = subject{rank: 8}

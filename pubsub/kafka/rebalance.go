@@ -9,8 +9,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/parley-go/parley/pubsub"
 )
 
 // cancelWait is how long a partition that leaves waits for handlers whose contexts have ended.
@@ -24,13 +22,14 @@ var errExpelled = errors.New("kafka: the group has removed this consumer")
 var errNotCommitted = errors.New("kafka: the last results are not committed, so their records will be delivered again")
 
 // onJoined runs after each rebalance, before onOffsetsFetched.
-func (m *member) onJoined(_ context.Context, client *kgo.Client, _ map[string][]int32) {
+func (m *member) onJoined(_ context.Context, client *kgo.Client, added map[string][]int32) {
 	id, _ := client.GroupMetadata()
 	if !m.window.setMemberID(id) {
 		m.window.remove(m.window.partitionIDs())
 		m.fail(errExpelled)
 		return
 	}
+	m.window.expect(added[m.topic])
 	m.problems.set(groupProblem, nil)
 }
 
@@ -39,30 +38,70 @@ func (m *member) onOffsetsFetched(ctx context.Context, _ *kgo.Client, response *
 	if m.stopping.Err() != nil {
 		return nil
 	}
-	var fresh []int32
+	if err := m.endPoll(ctx); err != nil {
+		return err
+	}
+	var commits []kmsg.OffsetFetchResponseTopicPartition
 	for _, t := range response.Topics {
-		for _, p := range t.Partitions {
-			if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
-				return fmt.Errorf("reading the commit of partition %d: %w", p.Partition, err)
-			}
-			if p.Offset < 0 {
-				fresh = append(fresh, p.Partition)
-			} else {
-				m.window.assign(p.Partition, m.checkpointOf(p))
-			}
+		commits = append(commits, t.Partitions...)
+	}
+	if err := m.checkOrigins(ctx, commits); err != nil || m.stopping.Err() != nil {
+		return err
+	}
+	var fresh []int32
+	for _, p := range commits {
+		if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
+			return fmt.Errorf("reading the commit of partition %d: %w", p.Partition, err)
+		}
+		if p.Offset < 0 {
+			fresh = append(fresh, p.Partition)
+		} else {
+			m.window.assign(p.Partition, m.checkpointOf(p))
 		}
 	}
 	starts, err := m.findStarts(ctx, fresh)
-	for id, offset := range starts {
-		m.window.assign(id, checkpoint{end: offset, epoch: noEpoch})
+	if err != nil && (ctx.Err() != nil || len(starts) == 0 && len(m.window.partitionIDs()) == 0) {
+		return err
 	}
-	return err
+	m.report(startProblem, err)
+	for _, id := range fresh {
+		if offset, ok := starts[id]; ok {
+			m.window.assign(id, checkpoint{end: offset, epoch: noEpoch})
+		} else {
+			m.window.leaveOut(id)
+		}
+	}
+	return nil
+}
+
+// checkOrigins asks whether the member's topic is still the present one, unless all commits are of
+// that topic. A member that has been idle would otherwise take the new topic for the old one. Only
+// a commit that is to be discarded must wait for an answer.
+func (m *member) checkOrigins(ctx context.Context, commits []kmsg.OffsetFetchResponseTopicPartition) error {
+	differs, discards := false, false
+	for _, p := range commits {
+		stored := parseOrigin(orEmpty(p.Metadata))
+		differs = differs || stored != m.origin
+		discards = discards || m.origin.replaces(stored)
+	}
+	if !differs {
+		return nil
+	}
+	if discards {
+		return m.checkTopicRemains(ctx)
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	_ = m.checkTopicRemains(ctx) // it ends the member if the topic is another one
+	return nil
 }
 
 func (m *member) checkpointOf(p kmsg.OffsetFetchResponseTopicPartition) checkpoint {
-	metadata := ""
-	if p.Metadata != nil {
-		metadata = *p.Metadata
+	metadata := orEmpty(p.Metadata)
+	if m.origin.replaces(parseOrigin(metadata)) {
+		m.Logger.WarnContext(m.stopping, "kafka: reading a partition from its start, because its commit is for an earlier topic of that name",
+			"partition", p.Partition, "offset", p.Offset)
+		return checkpoint{end: 0, epoch: noEpoch}
 	}
 	c, err := parseCommit(m.topic, p.Partition, p.Offset, metadata)
 	if err != nil {
@@ -75,11 +114,11 @@ func (m *member) checkpointOf(p kmsg.OffsetFetchResponseTopicPartition) checkpoi
 
 // adjustOffsets makes the client read from where onOffsetsFetched has placed the partitions.
 func (m *member) adjustOffsets(_ context.Context, offsets map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
-	if _, ok := m.Start.(pubsub.Since); !ok {
-		return offsets, nil
-	}
 	for id, fetched := range offsets[m.topic] {
-		if start := m.window.position(id); start != noOffset && fetched.EpochOffset().Offset < 0 {
+		switch start, epoch, ok := m.window.position(id); {
+		case !ok:
+			delete(offsets[m.topic], id)
+		case start != noOffset && (start != fetched.EpochOffset().Offset || epoch == noEpoch):
 			offsets[m.topic][id] = kgo.NewOffset().At(start)
 		}
 	}

@@ -84,7 +84,7 @@ func TestRecordsBehindAHeadThatCompactionDeletesAreDelivered(t *testing.T) {
 }
 
 func TestAHeadThatIsSettledBeforeTheRestOfItsKeyIsReadLosesNothing(t *testing.T) {
-	for givesUp, rest := range map[bool][]int{false: {0, 5}, true: {1, 2, 3, 4, 5}} {
+	for _, outage := range []time.Duration{0, 2 * stallAfter} {
 		inCluster(t, 1, func(t *testing.T, c *cluster) {
 			for _, r := range numbered(0, 6, 5) { // a batch for each
 				c.produce(r)
@@ -97,15 +97,13 @@ func TestAHeadThatIsSettledBeforeTheRestOfItsKeyIsReadLosesNothing(t *testing.T)
 			second := c.start(pubsub.Group{}, nil, kgo.FetchMaxPartitionBytes(1), kgo.DisableFetchSessions())
 			settle()
 			require.Equal(t, []int{0}, second.numbers())
-			if givesUp {
-				time.Sleep(replayPatience)
-			}
+			time.Sleep(outage)
 			require.ErrorIs(t, second.stop(), context.Canceled)
 
 			failFetches.Remove()
 			third := c.start(pubsub.Group{}, nil)
 			settle()
-			require.Equal(t, rest, third.numbers())
+			require.Equal(t, []int{0, 5}, third.numbers())
 		})
 	}
 }
@@ -180,7 +178,7 @@ func TestFailingKeysStopAPartitionBeforeItsMetadataIsTooLong(t *testing.T) {
 		require.True(t, first.Status().WindowFull)
 		require.Equal(t, maxHeads, first.Status().Retrying)
 		require.Equal(t, n-len(first.numbers()), first.Status().Unsettled())
-		require.LessOrEqual(t, c.longestMetadata.Load(), int64(1400))
+		require.LessOrEqual(t, c.longestMetadata.Load(), int64(1400+originLength))
 		require.ErrorIs(t, first.stop(), context.Canceled)
 
 		second := c.start(pubsub.Group{Concurrent: 64}, nil)
@@ -318,11 +316,16 @@ func TestRecordsBehindAnOpenTransactionCountAsWaiting(t *testing.T) {
 			p := c.start(pubsub.Group{}, nil)
 			time.Sleep(3 * logEndInterval)
 			require.Equal(t, 3, p.Status().Waiting)
+			require.NoError(t, p.Err())
+			time.Sleep(stallAfter)
+			require.EqualError(t, p.Err(), fmt.Sprint("partition 0 of topic orders waits for an open transaction at offset ", before))
 
 			require.NoError(t, producer.EndTransaction(t.Context(), kgo.TryCommit))
 			settle()
 			require.Equal(t, numbers(0, before+3), p.numbers())
 			require.Zero(t, p.Status().Waiting)
+			settle()
+			require.NoError(t, p.Err())
 		})
 	}
 }
@@ -389,7 +392,7 @@ func TestOffsetsThatKafkaUsesAgainBetweenOwnersAreDelivered(t *testing.T) {
 				want = append([]int{2}, want...)
 			}
 			require.Equal(t, want, p.numbers(), "head %d", head)
-		})
+		}, kfake.ClusterID("other"))
 	}
 }
 

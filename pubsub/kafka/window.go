@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -22,12 +23,17 @@ type window struct {
 	// Each channel wakes one goroutine.
 	wakeExchange, wakeCommitter, wakeLetters chan struct{}
 
-	mu         sync.Mutex
-	changed    wait.Change // a handler has returned, a dead letter is stored, or a commit has ended
-	state      *group.State
-	partitions map[int32]*partition
-	order      []*partition // they take turns
-	turn       int
+	mu            sync.Mutex
+	changed       wait.Change // a handler has returned, a dead letter is stored, or a commit has ended
+	state         *group.State
+	partitions    map[int32]*partition
+	order         []*partition // they take turns
+	turn          int
+	expected      map[int32]bool // the client is reading their commits
+	expectedSince time.Time      // it outlasts the joins after errors
+	leftOut       map[int32]bool // the partitions for which Group.Start is unknown
+	unusedBytes   int            // of the memoryBudget
+	backlogs      int            // how many partitions may have records to fetch
 
 	memberID  string          // under which the partitions were assigned
 	confirmed time.Time       // when the latest successful commit was sent
@@ -49,6 +55,7 @@ func newWindow(s settings, setPause func(partition int32, paused bool)) *window 
 		settings: s, start: time.Now(), setPause: setPause,
 		wakeExchange: make(chan struct{}, 1), wakeCommitter: make(chan struct{}, 1), wakeLetters: make(chan struct{}, 1),
 		state: group.New(1, math.MaxUint64), partitions: map[int32]*partition{},
+		expected: map[int32]bool{}, leftOut: map[int32]bool{}, unusedBytes: memoryBudget,
 	}
 }
 
@@ -75,19 +82,47 @@ func (w *window) assign(id int32, c checkpoint) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	p := newPartition(id, c, time.Now())
-	w.partitions[id] = p
+	w.partitions[id], w.expectedSince = p, time.Time{}
 	w.order = append(w.order, p)
 	wait.Wake(w.wakeCommitter)
 }
 
-// position returns the offset from which a partition is read, or noOffset.
-func (w *window) position(id int32) int64 {
+// expect notes the partitions that the group has just assigned.
+func (w *window) expect(ids []int32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, id := range ids {
+		w.expected[id] = true
+	}
+	if len(w.expected) == 0 {
+		w.expectedSince = time.Time{}
+	} else if w.expectedSince.IsZero() {
+		w.expectedSince = time.Now()
+	}
+}
+
+// leaveOut notes a partition that cannot be read, because Group.Start is unknown for it.
+func (w *window) leaveOut(id int32) {
+	w.remove([]int32{id})
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.leftOut[id], w.expectedSince = true, time.Time{}
+}
+
+func (w *window) withoutStart() []int32 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return slices.Collect(maps.Keys(w.leftOut))
+}
+
+// position returns from where a partition is read, and whether it is assigned.
+func (w *window) position(id int32) (offset int64, epoch int32, ok bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if p := w.partitions[id]; p != nil {
-		return p.next
+		return p.next, p.epoch, true
 	}
-	return noOffset
+	return noOffset, noEpoch, false
 }
 
 // partitionIDs returns the assigned partitions.
@@ -113,19 +148,54 @@ func (w *window) add(id int32, records []*record, logStart, logEnd int64) (dropp
 	}
 	dropped, wentBack = p.noteJump(records[0].offset, logStart)
 	p.add(records, logEnd, time.Now())
+	p.advanceReplay()
 	w.updatePause(p)
 	wait.Wake(w.wakeExchange)
 	return dropped, wentBack
 }
 
 // setBounds takes the bounds of some partitions, which may be older than those of the latest fetch.
-func (w *window) setBounds(starts, ends map[int32]int64) {
+// It returns the positions of those that have been behind their ends for stallAfter without a record.
+func (w *window) setBounds(starts, ends map[int32]int64) (stalled map[int32]int64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	stalled = map[int32]int64{}
 	for _, p := range w.order {
-		if start, ok := starts[p.id]; ok {
+		start, ok := starts[p.id]
+		if ok {
 			p.logStart, p.logEnd = start, max(p.logEnd, ends[p.id])
 		}
+		switch {
+		case !ok || p.paused || p.leaving || max(p.unread(), 0) >= ends[p.id]:
+			p.behindSince = time.Time{}
+		case p.behindSince.IsZero():
+			p.behindSince = time.Now()
+		case time.Since(p.behindSince) < stallAfter:
+		case start >= ends[p.id]: // retention has deleted all records
+			p.noteGap(start)
+		default:
+			stalled[p.id] = max(p.unread(), start)
+		}
+	}
+	return stalled
+}
+
+// noteGap takes a range without records that begins at the position of a stalled partition.
+func (w *window) noteGap(id int32, from, to int64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if p := w.partitions[id]; p != nil && !p.behindSince.IsZero() && from == max(p.unread(), p.logStart) {
+		p.noteGap(to)
+	}
+}
+
+// delayFetch pauses a partition after an error.
+func (w *window) delayFetch(id int32) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if p := w.partitions[id]; p != nil {
+		p.fetchAgainAt = time.Now().Add(fetchErrorPause)
+		w.updatePause(p)
 	}
 }
 
@@ -135,16 +205,9 @@ func (w *window) needNoFetch(ids []int32, after time.Time) bool {
 	defer w.mu.Unlock()
 	all := true
 	w.each(ids, func(p *partition) {
-		all = all && (p.fetchedAt.After(after) || max(p.fetchedTo, p.logStart) >= p.logEnd)
+		all = all && (p.fetchedAt.After(after) || max(p.unread(), p.logStart) >= p.logEnd)
 	})
 	return all
-}
-
-func (w *window) updatePause(p *partition) {
-	if pause := p.shouldPause(); pause != p.paused {
-		p.paused = pause
-		w.setPause(p.id, pause)
-	}
 }
 
 // find returns a head and its partition, or nil for the head if it is gone.
@@ -199,6 +262,10 @@ func (w *window) cancel(p *partition) {
 func (w *window) remove(ids []int32) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	for _, id := range ids {
+		delete(w.expected, id)
+		delete(w.leftOut, id)
+	}
 	w.each(ids, func(p *partition) {
 		w.cancel(p)
 		for _, r := range p.heads {

@@ -29,9 +29,7 @@ func (w *window) isCommitUrgent(now time.Time) bool {
 		if p.needsCommit() && (p.leaving || !w.isConfirmed(now)) {
 			return true
 		}
-		if !p.isReplaying() {
-			held += p.heldHeads
-		}
+		held += p.heldHeads
 	}
 	isHalfDone := held >= w.state.Len() && !now.Before(w.earlyCommitAt)
 	return held > 0 && (w.isStarved || isHalfDone)
@@ -47,12 +45,12 @@ func (w *window) nextCommit(onlyUrgent bool) commit {
 	if onlyUrgent && !w.isCommitUrgent(c.sent) {
 		return c
 	}
+	w.updatePauses() // handlers have freed memory since the last commit
 	all := c.sent.Sub(w.committedAll) >= w.confirmedFor()/4 || !w.isConfirmed(c.sent)
 	if all {
 		w.committedAll = c.sent
 	}
 	for _, p := range w.order {
-		p.checkReplay(c.sent)
 		if p.needsCommit() || all && p.next != noOffset {
 			part := commitPart{partition: p, version: p.version}
 			part.checkpoint, part.held = p.checkpoint()

@@ -147,10 +147,7 @@ func (w *window) reachHead() bool {
 	for range w.order {
 		w.turn = (w.turn + 1) % len(w.order)
 		p := w.order[w.turn]
-		var head *record
-		for head == nil && p.canReach() {
-			head = p.reach()
-		}
+		head := p.nextHead()
 		w.updatePause(p)
 		if head != nil {
 			w.admit(head)

@@ -27,7 +27,7 @@ func (w *window) status() pubsub.Status {
 	unsettled := 0
 	for _, p := range w.order {
 		s.Dropped += p.dropped
-		s.WindowFull = s.WindowFull || isStopped(p, now) || p.canReach() && !w.state.HasRoom(w.Window)
+		s.WindowFull = s.WindowFull || w.isStopped(p, now) || (len(p.ready) > 0 || p.canReach()) && !w.state.HasRoom(w.Window)
 		unsettled += len(p.heads) + p.unreached()
 		for _, r := range p.heads {
 			noteOldest(&s, r)
@@ -66,8 +66,14 @@ func (w *window) noteKey(s *pubsub.Status, q *keyQueue) int {
 }
 
 // isStopped reports whether a partition is full and settles nothing. A busy one is often full.
-func isStopped(p *partition, now time.Time) bool {
-	return len(p.fetched) > 0 && p.isFull() && now.Sub(p.movedAt) >= stuckAfter
+func (w *window) isStopped(p *partition, now time.Time) bool {
+	if now.Sub(p.movedAt) < stuckAfter {
+		return false
+	}
+	if len(p.fetched) > 0 {
+		return p.isFull()
+	}
+	return len(p.ready) == 0 && p.size() >= w.share() && p.unread() < p.logEnd
 }
 
 // stoppedPartitions returns an error that names the first stopped partition and its limit, or nil.
@@ -77,7 +83,7 @@ func (w *window) stoppedPartitions() error {
 	now := time.Now()
 	var stopped []*partition
 	for _, p := range w.order {
-		if isStopped(p, now) {
+		if w.isStopped(p, now) {
 			stopped = append(stopped, p)
 		}
 	}
@@ -87,6 +93,8 @@ func (w *window) stoppedPartitions() error {
 	p := stopped[0]
 	limit := "Kafka uses its offsets again while earlier records are unsettled"
 	switch {
+	case len(p.fetched) == 0:
+		limit = fmt.Sprintf("it has its share of the %d MiB for all partitions", memoryBudget>>20)
 	case len(p.heads) >= maxHeads:
 		limit = fmt.Sprintf("it has the limit of %d unfinished keys", maxHeads)
 	case p.bytes >= maxUnsettledBytes:
@@ -138,4 +146,14 @@ func (w *window) stuckLetters() error {
 		return nil
 	}
 	return fmt.Errorf("dead letters and their keys wait, because topic %s does not acknowledge them", DeadLetterTopic(w.topic, w.Name))
+}
+
+// stuckOffsets returns an error if the client has long waited for the commit of a new partition.
+func (w *window) stuckOffsets() error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.expectedSince.IsZero() || time.Since(w.expectedSince) < stallAfter {
+		return nil
+	}
+	return fmt.Errorf("cannot read the commits of group %s; an open transaction may hold them", w.Name)
 }

@@ -1,0 +1,69 @@
+package kafka
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// stallAfter is how long a partition may wait for Kafka without an error before it is a problem.
+const stallAfter = 30 * time.Second
+
+// explainStalls returns why one of some partitions gets no records although it is behind its end.
+// The client is silent about errors that it retries, open transactions, and offsets without
+// records, so the member asks the leader itself. The argument has the position of each partition.
+func (m *member) explainStalls(ctx context.Context, positions map[int32]int64) error {
+	began := time.Now()
+	for id, position := range positions {
+		f, next, err := m.fetchOnce(ctx, id, position)
+		if err == nil && len(f.Records) == 0 {
+			m.window.noteGap(id, position, next)
+		}
+		switch {
+		case err != nil:
+			return fmt.Errorf("cannot read partition %d of topic %s: %w", id, m.topic, err)
+		case len(f.Records) > 0:
+			return fmt.Errorf("cannot read partition %d of topic %s: its leader has records, but none has arrived for %v", id, m.topic, stallAfter)
+		case f.LastStableOffset < f.HighWatermark:
+			return fmt.Errorf("partition %d of topic %s waits for an open transaction at offset %d", id, m.topic, f.LastStableOffset)
+		case time.Since(began) > requestTimeout: // the others have their turn in the next round
+			return nil
+		}
+	}
+	return nil
+}
+
+// fetchOnce reads a few batches from the leader of a partition, and returns the offset after them.
+func (m *member) fetchOnce(ctx context.Context, id int32, offset int64) (_ kgo.FetchPartition, next int64, _ error) {
+	described, _, err := m.describeTopic(ctx, m.topic)
+	if err != nil {
+		return kgo.FetchPartition{}, 0, err
+	}
+	i := slices.IndexFunc(described.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == id && p.Leader >= 0 })
+	if i < 0 {
+		return kgo.FetchPartition{}, 0, kerr.LeaderNotAvailable
+	}
+	p := kmsg.NewFetchRequestTopicPartition()
+	p.Partition, p.FetchOffset, p.PartitionMaxBytes = id, offset, 64<<10
+	request := kmsg.NewPtrFetchRequest()
+	request.IsolationLevel = readCommitted
+	request.Topics = []kmsg.FetchRequestTopic{{Topic: m.topic, TopicID: m.topicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
+	ctx, cancel := context.WithTimeout(ctx, stallAfter) // it waits behind a fetch of the client
+	defer cancel()
+	response, err := request.RequestWith(ctx, m.client.Broker(int(described.Partitions[i].Leader)))
+	if err != nil {
+		return kgo.FetchPartition{}, 0, err
+	}
+	if len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+		return kgo.FetchPartition{}, 0, errors.Join(errors.New("its leader says nothing about it"), kerr.ErrorForCode(response.ErrorCode))
+	}
+	opts := kgo.ProcessFetchPartitionOpts{KeepControlRecords: true, Offset: offset, IsolationLevel: kgo.ReadCommitted(), Topic: m.topic, Partition: id}
+	f, next := kgo.ProcessFetchPartition(opts, &response.Topics[0].Partitions[0], kgo.DefaultDecompressor(), nil)
+	return f, next, f.Err
+}
