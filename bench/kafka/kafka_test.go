@@ -16,13 +16,16 @@ package kafka
 import (
 	"context"
 	"crypto/rand"
+	"flag"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -33,12 +36,13 @@ import (
 )
 
 const (
-	topic       = "orders"
 	partitions  = 8
 	keys        = 1000
 	handlers    = 64
 	commitDelay = 5 * time.Millisecond
 )
+
+var realBrokers = flag.String("brokers", "", "the `addresses` of a disposable Kafka in place of kfake, separated by commas; it keeps the topics")
 
 // Each handler sleeps for 1 ms, as if it called a database. The topic has 16,000 records.
 func BenchmarkSlowHandlers(b *testing.B) {
@@ -69,38 +73,59 @@ func BenchmarkEmptyHandlers(b *testing.B) {
 }
 
 type cluster struct {
-	*kfake.Cluster
+	admin   *kgo.Client
 	brokers kgo.Opt
+	topic   string
 	records int64
-	commits atomic.Int64
+	commits atomic.Int64 // only kfake counts them
 }
 
 func startCluster(b *testing.B, records int) *cluster {
 	if testing.Short() {
 		records = keys
 	}
-	c := &cluster{Cluster: kfake.MustCluster(kfake.SeedTopics(partitions, topic)), records: int64(records)}
-	b.Cleanup(c.Close)
-	c.brokers = kgo.SeedBrokers(c.ListenAddrs()...)
-	c.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
-		c.KeepControl()
-		c.commits.Add(1)
-		c.SleepControl(func() { time.Sleep(commitDelay) })
-		return nil, nil, false
-	})
-	producer, err := kgo.NewClient(c.brokers, kgo.DefaultProduceTopic(topic), kgo.ProducerBatchCompression(kgo.NoCompression()))
+	c := &cluster{records: int64(records)}
+	addresses := strings.Split(*realBrokers, ",")
+	if *realBrokers == "" {
+		addresses = c.startFake(b)
+	}
+	c.brokers = kgo.SeedBrokers(addresses...)
+	c.topic = rand.Text()
+	var err error
+	c.admin, err = kgo.NewClient(c.brokers, kgo.DefaultProduceTopic(c.topic), kgo.ProducerBatchCompression(kgo.NoCompression()))
 	require.NoError(b, err)
-	defer producer.Close()
+	b.Cleanup(c.admin.Close)
+	c.createTopic(b, c.topic, partitions)
 	value, all := make([]byte, 1024), make([]*kgo.Record, records)
 	for i := range all {
 		all[i] = kgo.KeySliceRecord([]byte(strconv.Itoa(i%keys)), value)
 	}
-	require.NoError(b, producer.ProduceSync(b.Context(), all...).FirstErr())
+	require.NoError(b, c.admin.ProduceSync(b.Context(), all...).FirstErr())
 	return c
 }
 
+func (c *cluster) startFake(b *testing.B) (addresses []string) {
+	fake := kfake.MustCluster()
+	b.Cleanup(fake.Close)
+	fake.ControlKey(int16(kmsg.OffsetCommit), func(kmsg.Request) (kmsg.Response, error, bool) {
+		fake.KeepControl()
+		c.commits.Add(1)
+		fake.SleepControl(func() { time.Sleep(commitDelay) })
+		return nil, nil, false
+	})
+	return fake.ListenAddrs()
+}
+
+func (c *cluster) createTopic(b *testing.B, name string, partitions int32) {
+	request := kmsg.NewPtrCreateTopicsRequest()
+	request.Topics = []kmsg.CreateTopicsRequestTopic{{Topic: name, NumPartitions: partitions, ReplicationFactor: -1}}
+	response, err := request.RequestWith(b.Context(), c.admin)
+	require.NoError(b, err)
+	require.NoError(b, kerr.ErrorForCode(response.Topics[0].ErrorCode))
+}
+
 // A consumer calls handle for each record until ctx ends.
-type consumer func(ctx context.Context, brokers kgo.Opt, group string, handle func()) error
+type consumer func(ctx context.Context, brokers kgo.Opt, topic, group string, handle func()) error
 
 type totals struct {
 	records, commits   float64
@@ -112,14 +137,14 @@ type totals struct {
 func (c *cluster) measure(b *testing.B, consume consumer, work time.Duration) (total totals) {
 	for b.Loop() {
 		group := rand.Text()
-		require.NoError(b, c.CreateTopic(kafka.DeadLetterTopic(topic, group), 1, nil))
+		c.createTopic(b, kafka.DeadLetterTopic(c.topic, group), 1)
 		ctx, stop := context.WithTimeout(b.Context(), time.Minute)
 		var first sync.Once
 		var began time.Time
 		var handled atomic.Int64
 		c.commits.Store(0)
 		before := processor.Time(b)
-		err := consume(ctx, c.brokers, group, func() {
+		err := consume(ctx, c.brokers, c.topic, group, func() {
 			first.Do(func() { began = time.Now() })
 			time.Sleep(work)
 			if handled.Add(1) == c.records {
@@ -138,19 +163,19 @@ func (c *cluster) measure(b *testing.B, consume consumer, work time.Duration) (t
 	return total
 }
 
-func consumeWithParley(ctx context.Context, brokers kgo.Opt, group string, handle func()) error {
+func consumeWithParley(ctx context.Context, brokers kgo.Opt, topic, group string, handle func()) error {
 	return kafka.Consume(ctx, topic, pubsub.Group{Name: group, Concurrent: handlers}, func(context.Context, pubsub.Message) error {
 		handle()
 		return nil
 	}, brokers)
 }
 
-func newPlainClient(brokers kgo.Opt, group string) (*kgo.Client, error) {
+func newPlainClient(brokers kgo.Opt, topic, group string) (*kgo.Client, error) {
 	return kgo.NewClient(brokers, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.AutoCommitMarks())
 }
 
-func consumePerPartition(ctx context.Context, brokers kgo.Opt, group string, handle func()) error {
-	client, err := newPlainClient(brokers, group)
+func consumePerPartition(ctx context.Context, brokers kgo.Opt, topic, group string, handle func()) error {
+	client, err := newPlainClient(brokers, topic, group)
 	if err != nil {
 		return err
 	}
@@ -180,8 +205,8 @@ func consumePerPartition(ctx context.Context, brokers kgo.Opt, group string, han
 	return ctx.Err()
 }
 
-func consumeWithWorkers(ctx context.Context, brokers kgo.Opt, group string, handle func()) error {
-	client, err := newPlainClient(brokers, group)
+func consumeWithWorkers(ctx context.Context, brokers kgo.Opt, topic, group string, handle func()) error {
+	client, err := newPlainClient(brokers, topic, group)
 	if err != nil {
 		return err
 	}
