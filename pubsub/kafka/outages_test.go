@@ -253,3 +253,20 @@ func TestALargeCommitIsSplit(t *testing.T) {
 		require.Len(t, c.GroupInfo(groupName).Commits[topic], partitions)
 	})
 }
+
+// The commit was carried to a cluster that lacks the last records, and new ones take their offsets.
+func TestAReplayEndsWhenTheLogEndsBeforeItsRange(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 5, 5)...)
+		c.commitWithEpoch(2, 0, checkpoint{heads: []listedHead{{offset: 2}}, end: 9}.metadata(topic, 0))
+		first := c.start(pubsub.Group{}, nil)
+		time.Sleep(time.Minute)
+		require.ErrorIs(t, first.stop(), context.Canceled)
+		require.Equal(t, []int{2}, first.numbers())
+
+		c.produce(numbered(5, 6, 100)...)
+		second := c.start(pubsub.Group{}, nil)
+		settle()
+		require.Equal(t, numbers(5, 6), second.sortedNumbers())
+	})
+}

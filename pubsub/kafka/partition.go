@@ -250,6 +250,17 @@ func (p *partition) noteGap(end int64) {
 	p.endReplay()
 }
 
+// noteEnd takes the leader's answer where the log ends. That ends a replay which has long been
+// there, because new records will take the remaining offsets of its range.
+func (p *partition) noteEnd(end int64, now time.Time) {
+	if p.replay == nil || len(p.fetched) > 0 || now.Sub(p.fetchedAt) < stallAfter {
+		return
+	}
+	if end <= p.unread() && end < p.replay.checkpoint.end {
+		p.endReplay()
+	}
+}
+
 // checkpoint returns what to commit, and for how many of the held keys that stores the last result.
 func (p *partition) checkpoint() (c checkpoint, held int) {
 	c = checkpoint{heads: make([]listedHead, 0, len(p.heads)), end: p.next, epoch: p.epoch}
