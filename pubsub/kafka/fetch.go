@@ -59,13 +59,15 @@ func (m *member) endPoll(ctx context.Context) error {
 func (m *member) fetchLimiter() func() {
 	maxBytes, _ := m.client.OptValue(kgo.FetchMaxBytes).(int32)
 	maxPartitionBytes, _ := m.client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
-	expansion := 32.0
+	expansion, largestBatch := 32.0, int32(0)
 	return func() {
-		if measured, ok := m.batches.takeExpansion(); ok {
-			expansion = measured
+		if measured, largest := m.batches.take(); largest > 0 {
+			expansion, largestBatch = measured, int32(largest)
 		}
 		onWire := func(memory int) int32 { return 1 + int32(float64(memory)/expansion) }
-		m.client.UpdateFetchMaxBytes(min(maxBytes, onWire(maxResponseBytes)), min(maxPartitionBytes, onWire(m.window.divideBudget())))
+		// With a limit below the size of a batch, a response has records of only one partition.
+		partitionBytes := max(onWire(m.window.divideBudget()), largestBatch)
+		m.client.UpdateFetchMaxBytes(min(maxBytes, onWire(maxResponseBytes)), min(maxPartitionBytes, partitionBytes))
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/parley-go/parley/internal/wait"
@@ -124,4 +125,29 @@ func (p *process) unsettledBytes() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return memoryBudget - w.unusedBytes
+}
+
+// Kafka exceeds the limit of a partition only for the first batch of a response. The test has no
+// fetch sessions, because kfake does not rotate their partitions as Kafka does.
+func TestAResponseHasSeveralBatchesThatExceedTheShareOfAPartition(t *testing.T) {
+	const partitions, records = 100, 200
+	inCluster(t, partitions, func(t *testing.T, c *cluster) {
+		producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		value := make([]byte, 900<<10)
+		for i := range int32(records) {
+			require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Partition: i % partitions, Value: value}).FirstErr())
+		}
+		c.fetchDelay.Store(int64(10 * time.Millisecond))
+		var handled, fetches, latest atomic.Int64
+		c.start(pubsub.Group{Concurrent: 64}, func(context.Context, pubsub.Message) error {
+			handled.Add(1)
+			if now := time.Now().UnixNano(); latest.Swap(now) != now {
+				fetches.Add(1) // the records of a response are handled at the same time
+			}
+			return nil
+		}, kgo.DisableFetchSessions())
+		settle()
+		require.EqualValues(t, records, handled.Load())
+		require.Less(t, fetches.Load(), int64(records/5))
+	}, kfake.Ports(19092))
 }

@@ -64,7 +64,8 @@ func (w *window) updatePause(p *partition) {
 // many times as much memory.
 type batchMeter struct {
 	mu           sync.Mutex
-	wire, memory float64 // of the batches since the last call of takeExpansion
+	wire, memory float64 // of the batches since the last call of take
+	largest      int     // on the wire, of the same batches
 }
 
 // OnFetchBatchRead implements kgo.HookFetchBatchRead.
@@ -73,14 +74,16 @@ func (s *batchMeter) OnFetchBatchRead(_ kgo.BrokerMetadata, _ string, _ int32, b
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.wire += float64(batchHeader + batch.CompressedBytes)
+	s.largest = max(s.largest, batchHeader+batch.CompressedBytes)
 	s.memory += float64(batchHeader + batch.UncompressedBytes + batch.NumRecords*recordOverhead)
 }
 
-// takeExpansion returns the memory that a byte of the latest batches takes, if any have arrived.
-func (s *batchMeter) takeExpansion() (expansion float64, ok bool) {
+// take returns the memory that a byte of the latest batches takes, and the size of the largest one
+// on the wire. That size is 0 if none has arrived.
+func (s *batchMeter) take() (expansion float64, largest int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	wire, memory := s.wire, s.memory
-	s.wire, s.memory = 0, 0
-	return max(memory/max(wire, 1), 1), wire > 0
+	expansion, largest = max(s.memory/max(s.wire, 1), 1), s.largest
+	s.wire, s.memory, s.largest = 0, 0, 0
+	return expansion, largest
 }
