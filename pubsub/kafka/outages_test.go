@@ -270,3 +270,31 @@ func TestAReplayEndsWhenTheLogEndsBeforeItsRange(t *testing.T) {
 		require.Equal(t, numbers(5, 6), second.sortedNumbers())
 	})
 }
+
+// A new leader tells where its log starts, but not yet where it ends.
+func TestAReplayOutlastsALeaderThatDoesNotTellItsEnd(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.fetchDelay.Store(int64(50 * time.Millisecond))
+		c.produce(numbered(0, 10, 10)...)
+		c.leaveUnsettled(isZero)
+		outage := c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Topic: topic, Err: kerr.LeaderNotAvailable, Count: -1})
+		var recovered atomic.Bool
+		c.ControlKey(int16(kmsg.ListOffsets), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			asked := request.(*kmsg.ListOffsetsRequest).Topics[0]
+			if recovered.Load() || asked.Topic != topic || asked.Partitions[0].Timestamp != atLogEnd {
+				return nil, nil, false
+			}
+			refusal := kmsg.ListOffsetsResponseTopicPartition{ErrorCode: kerr.OffsetNotAvailable.Code}
+			response := request.ResponseKind().(*kmsg.ListOffsetsResponse)
+			response.Topics = []kmsg.ListOffsetsResponseTopic{{Topic: topic, Partitions: []kmsg.ListOffsetsResponseTopicPartition{refusal}}}
+			return response, nil, true
+		})
+		p := c.start(pubsub.Group{}, nil)
+		time.Sleep(2 * stallAfter)
+		recovered.Store(true)
+		outage.Remove()
+		time.Sleep(stallAfter)
+		require.Equal(t, []int{0}, p.numbers())
+	})
+}

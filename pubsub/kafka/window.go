@@ -164,7 +164,9 @@ func (w *window) setBounds(starts, ends map[int32]int64) (stalled map[int32]int6
 		start, ok := starts[p.id]
 		if ok {
 			p.logStart, p.logEnd = start, max(p.logEnd, ends[p.id])
-			p.noteEnd(ends[p.id], time.Now())
+		}
+		if end, answered := ends[p.id]; answered {
+			p.noteEnd(end, time.Now())
 		}
 		switch {
 		case !ok || p.paused || p.leaving || max(p.unread(), 0) >= ends[p.id]:
