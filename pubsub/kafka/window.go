@@ -15,6 +15,10 @@ import (
 
 // A window has the partitions of a member, and does no I/O. Their heads that may run are in one
 // group.State, which keeps the leases and back-offs. For the handlers, the window is the broker.
+//
+// A fetched record arrives in add, and waits behind the earlier records of its key. As the head of
+// that queue, it enters the State in admit. Then exchange leases it to a handler, and later takes
+// the result. The member gets the progress from nextCommit, and stores it in Kafka.
 type window struct {
 	settings
 	start    time.Time
