@@ -101,6 +101,31 @@ func TestChangeDuringASnapshotIsNotBlamedOnACommand(t *testing.T) {
 	})
 }
 
+// A tidyCounter deletes what has expired when it writes a snapshot, which still has that.
+type tidyCounter struct{ counter }
+
+func (c *tidyCounter) Snapshot() (func(io.Writer) error, error) {
+	write, err := c.counter.Snapshot()
+	return func(w io.Writer) error {
+		c.n = 0
+		return write(w)
+	}, err
+}
+
+func TestStateMayChangeBetweenTwoSnapshotsWithoutDoAndCheck(t *testing.T) {
+	for _, node := range []*Node{{}, {Check: func() error { return nil }}} {
+		sim.Run(t, sim.Config{}, func(w *sim.World) {
+			log := &journal{elapsed: w.Elapsed}
+			k := newChecker(log)
+			defer k.close()
+			r := &replica{machine: &tidyCounter{counter{n: 1}}, host: w.Join("n1"), checker: k, history: k.history.Load()}
+			r.node.Store(node)
+			require.NoError(w.T(), r.Apply([]raft.Command{{Index: 1}}))
+			require.Equal(w.T(), node.Check != nil, log.failed(), log.failure())
+		})
+	}
+}
+
 // A watchedCounter counts its snapshots, and restores nothing.
 type watchedCounter struct {
 	counter

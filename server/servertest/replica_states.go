@@ -71,7 +71,7 @@ func (r *replica) sampleAndApply(commands []raft.Command, batch []command) error
 		r.reportState("on %s, the state has changed without a command, after\n%s\n%s\n%s", r.name(), r.checker.list(r.batch),
 			r.checker.compare.Difference("after Apply", r.after, "later", before), statecheck.AskOutside)
 	}
-	if first := r.compareState(batch[0].index, before); first {
+	if first := r.compareState(batch[0].index, before); first && r.staysAt(before) {
 		return r.applyDuringSnapshot(commands, batch, before)
 	}
 	err := r.apply(commands, batch)
@@ -79,6 +79,12 @@ func (r *replica) sampleAndApply(commands []raft.Command, batch []command) error
 		r.after = r.state()
 	}
 	return err
+}
+
+// staysAt reports whether a second snapshot repeats the given one. A correct service may delete expired
+// items when it writes a snapshot. A strict test allows no such change, and so needs no second snapshot.
+func (r *replica) staysAt(state []byte) bool {
+	return r.isStrict() || statecheck.Similar(state, r.state())
 }
 
 // compareState compares the state before a command with that of the first node. It reports whether
