@@ -44,6 +44,7 @@ type topic struct {
 	client      *kgo.Client
 	name, group string
 	partitions  int
+	id          [16]byte // from the latest creation; zero if its response was lost
 }
 
 // newTopic returns a topic that does not exist yet.
@@ -107,6 +108,9 @@ func (o *topic) create(name string, partitions int, brokers []int32, settings ..
 	request.Topics = append(request.Topics, wanted)
 	await(o.t, "the topic is created", func() bool { // a busy broker may be fenced for a moment
 		response, err := request.RequestWith(o.t.Context(), o.client)
+		if err == nil && name == o.name {
+			o.id = response.Topics[0].TopicID
+		}
 		return err == nil && (response.Topics[0].ErrorCode == 0 || response.Topics[0].ErrorCode == kerr.TopicAlreadyExists.Code)
 	})
 }
@@ -142,6 +146,9 @@ func (o *topic) awaitKnown(name string, condition func(kmsg.MetadataResponseTopi
 			response, err := request.RequestWith(o.t.Context(), o.client.Broker(id))
 			if err != nil || response.Topics[0].ErrorCode != 0 {
 				return false
+			}
+			if name == o.name && o.id != [16]byte{} && response.Topics[0].TopicID != o.id {
+				return false // the broker still has the deleted topic of this name
 			}
 			return !slices.ContainsFunc(response.Topics[0].Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return !condition(p) })
 		})
