@@ -17,7 +17,7 @@ import (
 	"github.com/parley-go/parley/transport/sim"
 )
 
-// An idleCluster has nodes that nobody reads from, and counts their calls.
+// An idleCluster has nodes that get no requests from users, and counts their calls.
 type idleCluster struct {
 	*sim.World
 	names []string

@@ -9,7 +9,7 @@ import (
 )
 
 // This file has the waits for room in Config.MaxMemory. Each ends if no room comes, because two
-// full nodes could else wait for each other for ever.
+// full nodes could otherwise deadlock.
 
 // roomCheck is how often a frame that waits looks for room.
 const roomCheck = 10 * time.Millisecond
