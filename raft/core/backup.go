@@ -39,5 +39,5 @@ func (c *Core) refuseGroupOf(m *Message) {
 	if c.leader == "" {
 		c.noLeader = c.reportMissing(missingVoters{otherGroup: []string{m.From}})
 	}
-	c.send(Message{Kind: MsgOtherGroup, To: m.From})
+	c.refuseOtherGroup(m)
 }

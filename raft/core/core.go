@@ -115,6 +115,8 @@ type Core struct {
 	registered bool   // of a leader: its own disk counts
 	otherGroup uint64 // the id of a group that does not continue the backup of this node
 
+	otherGroupNodes map[string]time.Duration // when each record expires; see NodesOfOtherGroups
+
 	config             Config
 	random             *draw.Stream
 	ownVoteDurable     bool   // of a candidate
@@ -262,16 +264,14 @@ func (c *Core) handleMessage(m *Message) {
 	case c.failed, m.ToDisk != 0 && m.ToDisk != c.config.Disk:
 		return
 	case m.Kind == MsgOtherGroup:
-		if p := c.peer(m.From); p != nil {
-			p.otherGroup = true
-		}
+		c.handleOtherGroup(m)
 		return
 	case c.contradictsBackup(m):
 		c.refuseGroupOf(m)
 		return
 	case c.isOtherGroup(m):
 		if m.Kind != MsgVote { // a candidate already got this reply to its pre-vote request
-			c.send(Message{Kind: MsgOtherGroup, To: m.From})
+			c.refuseOtherGroup(m)
 		}
 		return
 	case m.Term > c.term && !c.handleNewerTerm(m):

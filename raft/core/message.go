@@ -43,6 +43,8 @@ const (
 	// or 0 if the sender does not say.
 	MsgSnapshot MessageKind = 10
 	// MsgOtherGroup tells a leader or a pre-candidate that the sender belongs to another group.
+	// Group is the id of that group if it is committed. If Reject is set, the message answers
+	// a MsgOtherGroup.
 	MsgOtherGroup MessageKind = 11
 )
 
