@@ -28,7 +28,7 @@
 //     Without it, a read can return old data.
 //   - [Node.AddVoter] and [Node.Remove] change the members. [Node.TransferLeadership] makes
 //     another node the leader. [Node.Shutdown] stops a node without failing commands.
-//   - [Node.Ready] waits until a new node has caught up, and [Node.CheckReady] is for a
+//   - [Node.Ready] waits until a new node has caught up, and [Node.CheckAvailable] is for a
 //     readiness probe. [Node.Health] shows all members, and whether one of them may stop.
 //   - [Node.Leaders] reports every new leader.
 //   - [Connect] returns a [Client], which proposes and reads from outside of the group.

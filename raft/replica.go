@@ -74,6 +74,7 @@ type replica struct {
 	snapshots fetchState
 	retention retention
 	watchdog  watchdog
+	late      lateEntries
 	spaceCall *spaceCall // nil if none is running
 
 	workers sync.WaitGroup // all goroutines of the node
@@ -284,6 +285,7 @@ func (r *replica) receive(in *peer.Inbox, out *outbox) (more bool) {
 // step handles a message from another node. The caller holds mu. If step returns false,
 // there is nothing to flush.
 func (r *replica) step(now time.Duration, m *core.Message) (changed bool) {
+	r.noticeLateEntries(now, m)
 	switch {
 	case r.closed || r.failure != nil:
 	case m.Kind == core.MsgAppend && r.unapplied > r.config.MaxUnapplied && r.core.Role() != core.Leader:

@@ -104,6 +104,7 @@ func isEmpty(s State) bool {
 // start lets the replica run, once its host can deliver messages to it.
 func (r *replica) start() {
 	now := r.lock()
+	r.late = lateEntries{received: now}
 	r.flushAndUnlock(now, nil)
 }
 

@@ -36,15 +36,16 @@
 // If no seed answers or DNS fails, a single first voter begins after 10 s. It begins at once if Seeds
 // lead only to itself. So remove Voters after the first start.
 //
-// A node takes and renews leases only while it is ready in the group "state". So a node that is cut
-// off, removed, or not added yet leaves the jobs to others. If that group has no leader for about the
+// A node takes and renews leases only while CheckReady of the group "state" succeeds. So a node that is
+// cut off, removed, or not added yet leaves the jobs to others. If that group has no leader for about the
 // TTL, all leases end.
 //
 // A node whose certificate has ended keeps its open connections, but gets no new ones. So it hands
 // the leadership of its groups to a voter with a valid certificate.
 //
-// /readyz fails while the node has not caught up, has no majority, or is stopping, and says why. It shows
-// that reads are fresh. Whether a majority can also save is in the status of package admin.
+// /readyz fails while the node has not caught up, has no majority, or is stopping, and says why. It
+// passes on a node that is only busy, as [raft.Node.CheckAvailable] defines it, so call Barrier before
+// a read that must be fresh. Whether a majority can also save is in the status of package admin.
 // /healthz succeeds as long as the server runs. If the disk or the state machine fails, Run returns
 // the cause, so that the process can end.
 package server

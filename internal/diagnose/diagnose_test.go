@@ -1,6 +1,7 @@
 package diagnose
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -196,4 +197,22 @@ func TestEachKindIsExplained(t *testing.T) {
 			require.Less(t, cause.rank(), i, "Fold looks for the cause of %s among the earlier kinds", info.kind)
 		}
 	}
+}
+
+// An unreadyNode is a healthy leader whose probe fails.
+type unreadyNode struct{ err error }
+
+func (unreadyNode) Status() raft.Status {
+	return raft.Status{Node: "a", Leader: "a", Membership: raft.Membership{Voters: []string{"a"}}}
+}
+
+func (unreadyNode) Health(context.Context) (raft.Health, error) { return raft.Health{Leader: "a"}, nil }
+
+func (n unreadyNode) CheckAvailable(context.Context) error { return n.err }
+
+func TestAFailedProbeIsAProblem(t *testing.T) {
+	facts := AskRaft(t.Context(), unreadyNode{errors.New("it is slow")})
+	require.Equal(t, []string{"warning state: this node is not ready: it is slow"}, shown(in("state", Raft(facts))))
+	require.Empty(t, Raft(AskRaft(t.Context(), unreadyNode{})))
+	require.Empty(t, Raft(AskRaft(t.Context(), unreadyNode{raft.ErrClosed})))
 }

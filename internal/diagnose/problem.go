@@ -48,6 +48,21 @@ func ReadyError(problems []Problem) error {
 	return firstError(problems, func(p Problem) bool { return p.NotReady })
 }
 
+// AddUnready adds results of [Unready] to the problems. A part that is not ready always has a problem,
+// but it gets this one only if it has no other.
+func AddUnready(problems []Problem, unready ...Problem) []Problem {
+	explained := map[string]bool{}
+	for _, p := range problems {
+		explained[p.Part] = true
+	}
+	for _, p := range unready {
+		if !explained[p.Part] {
+			problems = append(problems, p)
+		}
+	}
+	return problems
+}
+
 func firstError(problems []Problem, matches func(Problem) bool) error {
 	for _, p := range problems {
 		if matches(p) {

@@ -28,6 +28,9 @@ type RaftFacts struct {
 
 	Health    *raft.Health // nil if the members were not asked, or after HealthErr
 	HealthErr error
+
+	Probed   bool  // the readiness probe has run
+	ReadyErr error // its result
 }
 
 // ReadRaft returns what a node knows without asking another.
@@ -35,8 +38,26 @@ func ReadRaft(node RaftNode) RaftFacts {
 	return RaftFacts{Status: node.Status(), Space: ReadSpace(node)}
 }
 
-// AskRaft is like ReadRaft, but also asks all members.
+// A probedNode has the readiness probe of raft.Node.
+type probedNode interface {
+	CheckAvailable(ctx context.Context) error
+}
+
+// AskRaft is like AskRaftMembers, but also runs the readiness probe if the node has one.
 func AskRaft(ctx context.Context, node RaftNode) RaftFacts {
+	probed, ok := node.(probedNode)
+	if !ok {
+		return AskRaftMembers(ctx, node)
+	}
+	ready := make(chan error, 1)
+	go func() { ready <- probed.CheckAvailable(ctx) }()
+	f := AskRaftMembers(ctx, node)
+	f.Probed, f.ReadyErr = true, <-ready
+	return f
+}
+
+// AskRaftMembers is like ReadRaft, but also asks all members.
+func AskRaftMembers(ctx context.Context, node RaftNode) RaftFacts {
 	health, err := node.Health(ctx)
 	f := ReadRaft(node)
 	if f.HealthErr = err; err == nil {
@@ -47,6 +68,14 @@ func AskRaft(ctx context.Context, node RaftNode) RaftFacts {
 
 // Raft returns the problems of a Raft group.
 func Raft(f RaftFacts) []Problem {
+	problems := raftProblems(f)
+	if f.ReadyErr == nil || errors.Is(f.ReadyErr, raft.ErrClosed) { // a shutdown is no problem
+		return problems
+	}
+	return AddUnready(problems, Unready(f.ReadyErr.Error()))
+}
+
+func raftProblems(f RaftFacts) []Problem {
 	s, self := f.Status, []string{f.Status.Node}
 	problems := diskProblems(s.Node, f.Space, errors.Join(s.Failure, s.SnapshotFailure))
 	if s.SnapshotFailure != nil && s.Failure == nil {

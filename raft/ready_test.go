@@ -1,0 +1,191 @@
+package raft_test
+
+import (
+	"context"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// A costlyMachine needs some time for each command.
+type costlyMachine struct {
+	recorder
+	cost atomic.Int64
+}
+
+func (m *costlyMachine) Apply(commands []raft.Command) error {
+	time.Sleep(time.Duration(m.cost.Load()) * time.Duration(len(commands)))
+	return m.recorder.Apply(commands)
+}
+
+// A busyGroup has the voters a, b and c, and a leads it. A command takes 100 ms.
+type busyGroup struct {
+	*sim.World
+	t        *testing.T
+	ctx      context.Context
+	clients  sync.WaitGroup
+	nodes    map[string]*raft.Node
+	machines map[string]*costlyMachine
+	storages map[string]raft.Storage
+}
+
+func runBusyGroup(t *testing.T, f func(t *testing.T, g *busyGroup)) {
+	sim.Run(t, sim.Config{Faults: sim.Faults{Delay: sim.Constant(3 * time.Millisecond)}}, func(w *sim.World) {
+		ctx, cancel := context.WithTimeout(w.T().Context(), 10*time.Minute)
+		g := &busyGroup{
+			World: w, t: w.T(), ctx: ctx,
+			nodes: map[string]*raft.Node{}, machines: map[string]*costlyMachine{}, storages: map[string]raft.Storage{},
+		}
+		defer func() {
+			cancel()
+			g.clients.Wait()
+			for _, n := range g.nodes {
+				require.NoError(g.t, n.Close())
+			}
+		}()
+		for _, name := range abc {
+			g.storages[name] = raft.NewMemoryStorage()
+			g.start(w.Join(name))
+		}
+		require.NoError(g.t, g.nodes["a"].Ready(ctx))
+		require.NoError(g.t, g.nodes["a"].TransferLeadership(ctx, "a"))
+		time.Sleep(15 * time.Second)
+		f(g.t, g)
+	})
+}
+
+func (g *busyGroup) start(transport *sim.Transport) {
+	name := transport.Local()
+	g.machines[name] = &costlyMachine{}
+	g.machines[name].cost.Store(int64(100 * time.Millisecond))
+	node, err := raft.Start(raft.Config{Transport: transport, Storage: g.storages[name], StateMachine: g.machines[name], Voters: abc})
+	require.NoError(g.t, err)
+	g.nodes[name] = node
+}
+
+// load starts clients that each propose one command after the other.
+func (g *busyGroup) load(clients int, timeout time.Duration) {
+	leader := g.nodes["a"]
+	for range clients {
+		g.clients.Go(func() {
+			for g.ctx.Err() == nil {
+				ctx, cancel := context.WithTimeout(g.ctx, timeout)
+				_, _ = leader.Propose(ctx, nil)
+				cancel()
+			}
+		})
+	}
+}
+
+// probe calls a check with the time that package server gives it.
+func (g *busyGroup) probe(check func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(g.ctx, 750*time.Millisecond)
+	defer cancel()
+	return check(ctx)
+}
+
+func TestBusyNodesStayAvailable(t *testing.T) {
+	for _, clients := range []int{20, 70} {
+		runBusyGroup(t, func(t *testing.T, g *busyGroup) {
+			g.load(clients, time.Minute)
+			stale := 0
+			for range 20 {
+				time.Sleep(730 * time.Millisecond)
+				for _, name := range abc {
+					require.NoError(t, g.probe(g.nodes[name].CheckAvailable), "%s with %d clients", name, clients)
+				}
+				if g.probe(g.nodes["b"].CheckReady) != nil {
+					stale++
+				}
+			}
+			require.Positive(t, stale, "CheckReady still waits for the state machine")
+		})
+	}
+}
+
+func TestBusyNodeThatIsCutOffIsNotAvailable(t *testing.T) {
+	for _, name := range []string{"a", "c"} {
+		runBusyGroup(t, func(t *testing.T, g *busyGroup) {
+			g.load(20, time.Minute)
+			time.Sleep(5 * time.Second)
+			g.cut(name, sim.Faults{Drop: 1})
+			require.Error(t, g.probe(g.nodes[name].CheckAvailable))
+		})
+	}
+}
+
+func (g *busyGroup) cut(name string, faults sim.Faults) {
+	for _, other := range abc {
+		if other != name {
+			g.Link(name, other).Set(faults)
+			g.Link(other, name).Set(faults)
+		}
+	}
+}
+
+func TestNodeWhoseStateMachineHangsIsNotAvailable(t *testing.T) {
+	for limit, names := range map[time.Duration][]string{5 * time.Second: {"c"}, 7 * time.Second: {"a"}, 12 * time.Second: abc} {
+		runBusyGroup(t, func(t *testing.T, g *busyGroup) {
+			for _, name := range names {
+				defer g.machines[name].block()()
+			}
+			g.load(1, time.Second)
+			time.Sleep(limit)
+			for _, name := range names {
+				require.ErrorContains(t, g.probe(g.nodes[name].CheckAvailable), "for the state machine", name)
+			}
+		})
+	}
+}
+
+func TestNodeThatCatchesUpIsNotAvailable(t *testing.T) {
+	for name, interrupt := range map[string]func(g *busyGroup){
+		"restart": func(g *busyGroup) {
+			time.Sleep(30 * time.Second)
+			g.Crash("c")
+			require.NoError(g.t, g.nodes["c"].Close())
+			g.start(g.Restart("c", nil))
+		},
+		"partition": func(g *busyGroup) {
+			g.cut("c", sim.Faults{Drop: 1})
+			time.Sleep(30 * time.Second)
+			g.cut("c", sim.Faults{})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			runBusyGroup(t, func(t *testing.T, g *busyGroup) {
+				require.NoError(t, g.probe(g.nodes["c"].CheckAvailable))
+				g.load(1, time.Minute)
+				interrupt(g)
+				g.machines["c"].cost.Store(int64(30 * time.Millisecond))
+				missed := g.nodes["a"].Status().Commit
+				for g.probe(g.nodes["c"].CheckAvailable) != nil {
+					require.NoError(t, g.ctx.Err())
+					time.Sleep(100 * time.Millisecond)
+				}
+				require.GreaterOrEqual(t, g.nodes["c"].Status().Applied, missed)
+			})
+		})
+	}
+}
+
+func TestNoVoterMayStopWhileAllWritesTimeOut(t *testing.T) {
+	runBusyGroup(t, func(t *testing.T, g *busyGroup) {
+		g.load(60, 5*time.Second)
+		time.Sleep(20 * time.Second)
+		for range 60 {
+			h, err := g.nodes["b"].Health(g.ctx)
+			require.NoError(t, err)
+			for _, name := range abc {
+				require.ErrorIs(t, h.CanStop(name), raft.ErrUnsafe, "after %v", g.Elapsed())
+			}
+			time.Sleep(700 * time.Millisecond)
+		}
+	})
+}

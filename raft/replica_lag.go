@@ -1,0 +1,56 @@
+package raft
+
+import (
+	"time"
+
+	"github.com/parley-go/parley/raft/core"
+)
+
+// maxLoadLag is the number of election timeouts for which a committed entry may wait for the state
+// machine of a node that is available.
+const maxLoadLag = 10
+
+// lateEntries remembers when a node may last have received entries long after their commit. The time
+// that such entries have waited on this node does not show how old its state is. The log that a node
+// loads at its start counts too. replica.mu guards all fields.
+type lateEntries struct {
+	received time.Duration
+	applied  bool // the node has caught up since then
+}
+
+// noticeLateEntries looks at a message before the core gets it. After a silence, the messages may
+// have waited in the network. The caller holds mu.
+func (r *replica) noticeLateEntries(now time.Duration, m *core.Message) {
+	isLate := m.Kind == core.MsgSnapshot || m.Kind == core.MsgAppend && m.Commit > r.core.LastIndex()
+	if isLate || r.leaderSilence(now) > stallTimeout*r.config.Election {
+		r.late = lateEntries{received: now}
+	}
+}
+
+// recordCaughtUp records that the node has applied all entries that were committed at a time.
+func (r *replica) recordCaughtUp(at time.Duration) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if at >= r.late.received {
+		r.late.applied = true
+	}
+}
+
+// loadLag returns how long the oldest committed entry has waited for the state machine. onlyLoad
+// means that the node gets its entries in time, and that this wait is within maxLoadLag.
+func (r *replica) loadLag() (lag time.Duration, onlyLoad bool) {
+	now := r.lock()
+	defer r.mu.Unlock()
+	if r.unavailable() != nil || r.snapshots.fetching || !r.published.founded || !r.core.Registered() {
+		return 0, false
+	}
+	if r.applyLimit() < r.core.CommitIndex() && r.watchdog.storage.age >= r.watchdog.limit {
+		return 0, false // the watchdog does not count entries that wait for the storage
+	}
+	limit := maxLoadLag * r.config.Election
+	if !r.late.applied && now-r.late.received <= limit+sampleInterval*r.config.Election {
+		return 0, false
+	}
+	lag = r.watchdog.machine.ageAt(now, r.applier.index)
+	return lag, lag <= limit
+}
