@@ -18,7 +18,7 @@ const otherGroupTimeout = 4
 // requests, so two followers do not learn of each other. Both nodes need a release with this method.
 func (c *Core) NodesOfOtherGroups(now time.Duration) []string {
 	var names []string
-	for name, expires := range c.otherGroupNodes {
+	for name, expires := range c.otherGroupNodes { // any order: the names are sorted below
 		if now < expires {
 			names = append(names, name)
 		}
