@@ -28,6 +28,7 @@ type cluster struct {
 	checker   *checker
 	authority *authority
 	startNode func(server.Config) (Node, error)
+	subject   subject
 
 	hosts        []*host
 	voters       []string    // Config.Voters for later starts
@@ -43,6 +44,7 @@ type host struct {
 
 	member     bool
 	removed    bool
+	needsNoDNS bool   // the node was ready when DNS failed, and has not been started since
 	newDisk    bool   // the disk was wiped, and the node has not been ready since
 	backup     []byte // for raft.Config.Backup, or nil
 	diskFaults sim.DiskFaults
@@ -108,11 +110,18 @@ func (c *cluster) awaitReady() {
 
 // start starts a node, unless it is started already.
 func (c *cluster) start(h *host) {
+	if !h.supervisor.started() {
+		h.needsNoDNS = false
+	}
+	h.supervisor.start(c.program(h))
+}
+
+func (c *cluster) program(h *host) program {
 	config := server.Config{
 		Cluster: "servertest", Name: h.name, Seeds: []string{dnsName + ":7946"}, Voters: c.voters,
 		Dir: dataDir, Certificates: c.authority.dir, Raft: c.snapshots,
 	}
-	h.supervisor.start(program{config: config, backup: h.backup, start: c.startNode, task: c.load.runJob})
+	return program{config: config, backup: h.backup, start: c.startNode, task: c.load.runJob}
 }
 
 // terminate stops a node with SIGTERM. A node that takes too long is killed.

@@ -15,6 +15,7 @@ type fault struct {
 	touches      []*host // these hosts are not sound
 	mayExit      bool    // their nodes may exit
 	stillAnswers bool    // they are slow, but other nodes reach them
+	onlyLookups  bool    // the hosts that need no DNS stay sound
 
 	links []link // that are cut or degraded; each has an end in touches
 	lossy bool   // these links can be silent for seconds at any time
@@ -53,7 +54,12 @@ func (c *cluster) endFaults() {
 }
 
 func (c *cluster) touched(h *host) bool {
-	return slices.ContainsFunc(c.faults, func(f *fault) bool { return slices.Contains(f.touches, h) })
+	return slices.ContainsFunc(c.faults, func(f *fault) bool {
+		if f.onlyLookups && h.needsNoDNS {
+			return false
+		}
+		return slices.Contains(f.touches, h)
+	})
 }
 
 // answers reports whether other nodes can reach a started host for certain.

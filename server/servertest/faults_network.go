@@ -86,6 +86,13 @@ func (c *cluster) degradeLinks(h *host, how string, faults sim.Faults) {
 }
 
 func (c *cluster) failDNS(*host) {
-	c.begin(&fault{what: "DNS is down", touches: c.hosts, word: "DNS|lookup", onlyIfUnready: true, end: func() { c.world.FailDNS(false) }})
+	if c.subject == ofLibrary {
+		for _, h := range c.members() {
+			h.needsNoDNS = h.process().ready()
+		}
+	}
+	c.begin(&fault{what: "DNS is down", touches: c.hosts, onlyLookups: true, word: "DNS|lookup", onlyIfUnready: true, end: func() {
+		c.world.FailDNS(false)
+	}})
 	c.world.FailDNS(true)
 }

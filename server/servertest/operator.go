@@ -148,6 +148,9 @@ func (c *cluster) change(what string, h *host, f func(n *raft.Node, ctx context.
 			return false
 		}
 	}
+	if late := time.Since(deadline); late > 0 && c.subject == ofLibrary { // the last attempts may end after the deadline
+		c.failf(ruleProgress, "%v are sound, and %s %v takes %v", sound, what, h, limit+late)
+	}
 	return true
 }
 

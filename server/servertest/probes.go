@@ -68,8 +68,9 @@ func (c *cluster) survey() (s survey) {
 		if err := h.supervisor.exit(); err != nil {
 			list = append(list, complaint{text: "it has exited: " + err.Error()})
 		}
-		s.complaints = append(s.complaints, list...)
 		for _, said := range list {
+			said.node = h.name
+			s.complaints = append(s.complaints, said)
 			s.lines = append(s.lines, h.name+" says: "+said.text)
 		}
 	}

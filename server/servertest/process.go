@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"time"
 
 	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/diagnose"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )
@@ -76,7 +78,17 @@ func (p *process) canStop() bool {
 }
 
 // A complaint is a problem in the status, or a reason why a node is not ready or has exited.
-type complaint struct{ text, details string }
+type complaint struct {
+	node          string        // that complains
+	kind          diagnose.Kind // only of a problem
+	text, details string
+}
+
+// names reports whether the text names both ends of a link. A node need not name itself.
+func (c complaint) names(l link) bool {
+	named := func(node string) bool { return node == c.node || strings.Contains(c.text, node) }
+	return named(l.from) && named(l.to)
+}
 
 func (p *process) complaints() (list []complaint) {
 	response := p.get(p.Admin, adminapi.PathStatus)
@@ -85,7 +97,7 @@ func (p *process) complaints() (list []complaint) {
 		return []complaint{{text: fmt.Sprintf("Node.Admin gives no status: %d %s", response.Code, response.Body)}}
 	}
 	for _, problem := range status.Problems {
-		list = append(list, complaint{problem.Part + ": " + problem.Text, problem.Details})
+		list = append(list, complaint{kind: diagnose.Kind(problem.Kind), text: problem.Part + ": " + problem.Text, details: problem.Details})
 	}
 	for _, reason := range status.Ready.Reasons {
 		list = append(list, complaint{text: "not ready: " + reason})

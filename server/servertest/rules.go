@@ -74,6 +74,10 @@ func (c *cluster) checkNamed(f *fault, said survey) {
 		words := strings.Split(f.word, "|")
 		c.log.failf(ruleNamed, "%s, and no status has one of the words %q\n%v", f.what, words, said)
 	}
+	namesLink := func(c complaint) bool { return word.MatchString(c.text) && slices.ContainsFunc(f.links, c.names) }
+	if c.subject == ofLibrary && len(f.links) > 0 && !slices.ContainsFunc(said.complaints, namesLink) {
+		c.log.failf(ruleNamed, "%s, and no status names the nodes of such a link\n%v", f.what, said)
+	}
 }
 
 // checkReady checks that a member serves while it is ready.

@@ -106,5 +106,5 @@ func startWith(config server.Config, machine raft.StateMachine) (servertest.Node
 }
 
 func TestServiceKeepsTheRules(t *testing.T) {
-	sim.Seeds(t, 1, func(t *testing.T, seed uint64) { servertest.Run(t, seed, startNode) })
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) { servertest.RunForLibrary(t, seed, startNode) })
 }
