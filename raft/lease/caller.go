@@ -13,15 +13,17 @@ import (
 	"github.com/parley-go/parley/transport"
 )
 
-// A caller sends commands and queries to the group, again and again until it gets an answer.
+// A caller sends commands and queries to the group, again and again until it gets an answer or errDenied.
 // So both must be safe to repeat. The raft.Client looks for another leader if the one that it
 // knows is replaced, or does not answer within four election timeouts, so 0.4 of the TTL.
 type caller struct {
-	group *raft.Client
-	node  string // the name of this node
-	now   func() moment
-	seeds []string // the arguments of Connect
+	transport transport.Transport
+	group     atomic.Pointer[raft.Client]
+	node      string // the name of this node
+	now       func() moment
+	seeds     []string // the arguments of Connect
 
+	denials          denials
 	readiness        readiness
 	leaderHasReports atomic.Bool // the leader knows format 2, and no query has failed since
 }
@@ -36,7 +38,7 @@ var errOldLeader = fmt.Errorf("lease: upgrade the nodes of the group, whose lead
 func (c *caller) propose(ctx context.Context, command *command) (r result, err error) {
 	body := command.append(nil)
 	_, err = c.retry(ctx, func(ctx context.Context) error {
-		answer, err := c.group.Propose(ctx, body)
+		answer, err := c.group.Load().Propose(ctx, body)
 		if err != nil {
 			return err
 		}
@@ -45,11 +47,29 @@ func (c *caller) propose(ctx context.Context, command *command) (r result, err e
 	return r, err
 }
 
+// proposeUntilAllowed is like propose, but outlasts denials.
+func (c *caller) proposeUntilAllowed(ctx context.Context, command *command) (r result, err error) {
+	err = c.denials.repeatWhileDenied(ctx, func() error {
+		r, err = c.propose(ctx, command)
+		return err
+	})
+	return r, err
+}
+
+// askUntilAllowed is like ask, but outlasts denials.
+func (c *caller) askUntilAllowed(ctx context.Context, q *query) (a reply, sent moment, err error) {
+	err = c.denials.repeatWhileDenied(ctx, func() error {
+		a, sent, err = c.ask(ctx, q)
+		return err
+	})
+	return a, sent, err
+}
+
 // ask sends a query. sent is the time at which the successful attempt began.
 func (c *caller) ask(ctx context.Context, q *query) (a reply, sent moment, err error) {
 	body := q.append(nil)
 	sent, err = c.retry(ctx, func(ctx context.Context) error {
-		answer, err := c.group.Query(ctx, body)
+		answer, err := c.group.Load().Query(ctx, body)
 		if err != nil {
 			return err
 		}
@@ -65,7 +85,7 @@ func (c *caller) askForReport(ctx context.Context, q *query) (a report, err erro
 		if err := c.checkLeaderFormat(ctx); err != nil {
 			return err
 		}
-		answer, err := c.group.Query(ctx, body)
+		answer, err := c.group.Load().Query(ctx, body)
 		if ctx.Err() == nil {
 			c.leaderHasReports.Store(err == nil)
 		}
@@ -83,7 +103,7 @@ func (c *caller) checkLeaderFormat(ctx context.Context) error {
 	if c.leaderHasReports.Load() {
 		return nil
 	}
-	answer, err := c.group.Query(ctx, (&query{kind: renewSession}).append(nil))
+	answer, err := c.group.Load().Query(ctx, (&query{kind: renewSession}).append(nil))
 	if err != nil {
 		return err
 	}
@@ -94,7 +114,7 @@ func (c *caller) checkLeaderFormat(ctx context.Context) error {
 	return err
 }
 
-// retry calls f until it succeeds or ctx ends, and returns the start time of the last call.
+// retry calls f until it succeeds, all seeds deny it, or ctx ends. It returns the start time of the last call.
 func (c *caller) retry(ctx context.Context, f func(ctx context.Context) error) (began moment, err error) {
 	policy := retry.Policy{
 		Attempts:  math.MaxInt,
@@ -105,13 +125,19 @@ func (c *caller) retry(ctx context.Context, f func(ctx context.Context) error) (
 	err = retry.Run(ctx, policy, func(ctx context.Context) error {
 		began = c.now()
 		last = f(ctx)
-		if errors.Is(last, transport.ErrClosed) || errors.Is(last, errOldLeader) {
+		switch {
+		case last == nil || errors.Is(last, errOldLeader):
+			c.denials.clear()
+		case errors.Is(last, transport.ErrDenied):
+			last = c.handleDenial(ctx, last)
+		}
+		if errors.Is(last, transport.ErrClosed) || errors.Is(last, errOldLeader) || errors.Is(last, errDenied) {
 			return retry.Permanent(last)
 		}
 		return last
 	})
 	switch {
-	case err == nil || errors.Is(last, errOldLeader):
+	case err == nil || errors.Is(last, errOldLeader) || errors.Is(last, errDenied):
 		return began, last
 	case ctx.Err() != nil && errors.Is(last, context.Cause(ctx)):
 		err = last // it has the reason and the error of ctx
@@ -120,5 +146,8 @@ func (c *caller) retry(ctx context.Context, f func(ctx context.Context) error) (
 }
 
 func (c *caller) noAnswer(reason error) error {
+	if denial, _ := c.denials.current(); denial != "" && !errors.Is(reason, transport.ErrDenied) {
+		reason = fmt.Errorf("%w; last attempt: %s", reason, denial)
+	}
 	return fmt.Errorf("lease: no answer from the group: nodes %q: %w", c.seeds, reason)
 }

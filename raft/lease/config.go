@@ -46,13 +46,14 @@ type Config struct {
 	// raft.Config.
 	JoinIfNotVoter bool
 	// TTL is how long a lease stays with a node that no longer answers. It must be the same
-	// on all nodes of the group, from 1 s to 1 h. The default is DefaultTTL.
+	// on all nodes of the group, from 1 s to 1 h. The default is DefaultTTL. Each new leader
+	// of the group begins the TTL again, so the lease stays while leaders change more often.
 	//
 	// The Raft group sends a heartbeat for each hundredth of the TTL, and elects a new
 	// leader after about a tenth. So the TTL should be several hundred times the time that
 	// a message takes to the other nodes and back.
 	TTL time.Duration
-	// Logger gets new leaders of the group, and failures. The default logs nothing.
+	// Logger gets new leaders of the group, denials, and failures. The default logs nothing.
 	Logger *slog.Logger
 	// Backup is what Leases.Node().Backup has written. A new group starts with it if all its
 	// nodes have the same Voters and Backup. Tokens then continue above all that the old

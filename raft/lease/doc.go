@@ -70,7 +70,8 @@
 // # What to know
 //
 // The work must end when its context ends. The group frees a lease when it has not heard
-// from the holder for [Config.TTL], whether or not the work has ended.
+// from the holder for [Config.TTL], whether or not the work has ended. Each new leader of the
+// group begins the TTL again, so the lease of a dead holder stays while leaders change more often.
 //
 // All leases of a [Leases] are renewed together, with one small message for each eighth of
 // the TTL. This writes nothing to the log. To get and to release a lease costs a write

@@ -287,7 +287,7 @@ func TestWhatANonMemberMayRequest(t *testing.T) {
 		allowed := []commandKind{openSession, changeRequests, finishSlot}
 		for kind := openSession; kind <= withdrawSlot; kind++ {
 			c := command{kind: kind, epoch: epoch, sessions: []uint64{held.session.id}, format: format2, name: "job", slot: 1}
-			_, err := l.group.Propose(background, c.append(nil))
+			_, err := l.group.Load().Propose(background, c.append(nil))
 			if slices.Contains(allowed, kind) {
 				require.NoError(t, err, kind)
 			} else {
@@ -296,7 +296,7 @@ func TestWhatANonMemberMayRequest(t *testing.T) {
 			}
 		}
 		for kind := renewSession; kind <= findSlot; kind++ {
-			_, err := l.group.Query(background, (&query{kind: kind, name: "y"}).append(nil))
+			_, err := l.group.Load().Query(background, (&query{kind: kind, name: "y"}).append(nil))
 			require.NoError(t, err, kind)
 		}
 		_, err = w.Join("outsider").Call(background, "a", clockService, nil)

@@ -12,10 +12,11 @@ import (
 //
 // If the lease was lost, Lead waits for its turn and calls f again, whatever f has returned.
 // Otherwise it returns the error of f. When ctx ends, Lead returns the error of f, or the
-// error of ctx if f is not running. Other errors are those of Acquire.
+// error of ctx if f is not running. Other errors are those of Acquire, except for a denial: Lead
+// then tries again about once a second, and [Stats].DenialReason reports it.
 func (l *Leases) Lead(ctx context.Context, name string, f func(ctx context.Context, token Token) error) error {
 	for {
-		held, err := l.Acquire(ctx, name)
+		held, err := l.acquireUntilAllowed(ctx, name)
 		if err != nil {
 			return err
 		}
@@ -24,6 +25,17 @@ func (l *Leases) Lead(ctx context.Context, name string, f func(ctx context.Conte
 			return err
 		}
 	}
+}
+
+// acquireUntilAllowed is like Acquire, but outlasts denials.
+func (l *Leases) acquireUntilAllowed(ctx context.Context, name string) (held *Lease, err error) {
+	waiting, cancel := l.untilClosed(ctx)
+	defer cancel()
+	err = l.denials.repeatWhileDenied(waiting, func() error {
+		held, err = l.Acquire(ctx, name)
+		return err
+	})
+	return held, err
 }
 
 func (l *Lease) run(f func(ctx context.Context, token Token) error) error {

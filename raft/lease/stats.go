@@ -26,6 +26,9 @@ type Stats struct {
 	// PauseReason is the error of Config.CheckReady while that keeps this process from taking or
 	// renewing leases. It is empty otherwise.
 	PauseReason string
+	// DenialReason is the error with which the group denies the calls of this process, for example
+	// because of tcp.Config.Allow. It is empty once a call has succeeded, or none was denied for 5 s.
+	DenialReason string
 }
 
 // Stats returns the present numbers. It sends nothing.
@@ -33,6 +36,7 @@ func (l *Leases) Stats() Stats {
 	s := l.holdings.stats()
 	s.Waiting = int(l.waiting.Load())
 	s.PauseReason = l.readiness.reason()
+	s.DenialReason, _ = l.denials.current()
 	if s.PauseReason == "" {
 		s.Overdue = l.overdueJobs()
 	}
@@ -54,7 +58,9 @@ func (l *Leases) overdueJobs() []OverdueJob {
 			job.Holder = m.state.holder(job.Name).Node
 			m.mu.Unlock()
 		}
-		switch {
+		switch denial, _ := l.denials.current(); {
+		case denial != "":
+			job.Reason = "the group that stores the leases denies this node: " + denial
 		case job.Reason != "":
 		case job.Holder != "":
 			job.Reason = fmt.Sprintf("node %q holds the lease and has not finished the slot", job.Holder)

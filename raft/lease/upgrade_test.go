@@ -18,10 +18,10 @@ func TestNewerClientGetsAnErrorAndStopsNoNode(t *testing.T) {
 	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
 		l := w.connect("l")
 		for _, data := range [][]byte{{formatVersion + 1, 1, 1, 'w'}, {format1, 99}, {format2, 99}, {format2, byte(enableFormat), formatVersion + 1}} {
-			_, err := l.group.Propose(background, data)
+			_, err := l.group.Load().Propose(background, data)
 			require.ErrorIs(t, err, raft.ErrRefused)
 		}
-		_, err := l.group.Query(background, []byte{formatVersion + 1, 1})
+		_, err := l.group.Load().Query(background, []byte{formatVersion + 1, 1})
 		require.ErrorContains(t, err, "upgrade this node")
 		w.acquire(l, "x")
 		for _, name := range group {

@@ -1,0 +1,201 @@
+package lease
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/transport"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// A deniedTransport is that of a process whose calls some nodes deny.
+type deniedTransport struct {
+	transport.Transport
+	denying atomic.Pointer[[]string]
+	calls   atomic.Int64
+}
+
+func (d *deniedTransport) denyAt(nodes ...string) { d.denying.Store(&nodes) }
+
+func (d *deniedTransport) Call(ctx context.Context, node, service string, request []byte) ([]byte, error) {
+	d.calls.Add(1)
+	if slices.Contains(*d.denying.Load(), node) {
+		return nil, &transport.RemoteError{Code: transport.ErrDenied, Message: "permission denied by " + node}
+	}
+	return d.Transport.Call(ctx, node, service, request)
+}
+
+// connectDenied starts a process outside of the group, which the given nodes deny.
+func (w *world) connectDenied(nodes ...string) (*Leases, *deniedTransport) {
+	denied := &deniedTransport{}
+	denied.denyAt(nodes...)
+	w.wrap = func(_ string, t transport.Transport) transport.Transport {
+		denied.Transport = t
+		return denied
+	}
+	w.leader()
+	return w.connect("worker"), denied
+}
+
+func TestCallsReturnADenialOfAllNodes(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		l, denied := w.connectDenied(group...)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		go func() { _ = l.Lead(ctx, "y", func(context.Context, Token) error { return nil }) }()
+		time.Sleep(10 * time.Second)
+		began := time.Now()
+		errs := map[string]error{}
+		_, errs["Acquire"] = l.Acquire(ctx, "x")
+		_, errs["TryAcquire"] = l.TryAcquire(ctx, "x")
+		_, errs["AcquireWithin"] = l.AcquireWithin(ctx, "x", time.Hour)
+		_, errs["Once"] = l.Once(ctx, "x", began, func(context.Context, time.Time, Token) error { return nil })
+		_, errs["List"] = l.List(ctx, "")
+		_, errs["Revoke"] = l.Revoke(ctx, "x", 1)
+		for call, err := range errs {
+			require.ErrorIs(t, err, transport.ErrDenied, call)
+		}
+		require.Less(t, time.Since(began), time.Second)
+
+		cancel()
+		time.Sleep(2 * maxDenialAge)
+		require.Empty(t, l.Stats().DenialReason, "no call waits")
+		denied.denyAt()
+		w.acquire(l, "x").Release()
+	})
+}
+
+func TestLoopsOutlastADenial(t *testing.T) {
+	for _, usedBefore := range []bool{false, true} {
+		simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+			l, denied := w.connectDenied()
+			if usedBefore {
+				w.acquire(l, "x").Release()
+			}
+			denied.denyAt(group...)
+			var loops sync.WaitGroup
+			var leading, slots, holders atomic.Int64
+			for i := range 50 {
+				loops.Go(func() {
+					err := l.Lead(background, fmt.Sprint(i), func(ctx context.Context, _ Token) error {
+						leading.Add(1)
+						<-ctx.Done()
+						return ErrClosed
+					})
+					if !errors.Is(err, ErrClosed) {
+						t.Errorf("Lead has returned %v", err)
+					}
+				})
+			}
+			loops.Go(func() {
+				_ = l.Every(background, "job", time.Minute, func(context.Context, time.Time, Token) error {
+					slots.Add(1)
+					return nil
+				})
+			})
+			loops.Go(func() {
+				for range l.Leaders(background, "x") {
+					holders.Add(1)
+				}
+			})
+			time.Sleep(time.Minute)
+			denied.calls.Store(0)
+			time.Sleep(time.Minute)
+			require.LessOrEqual(t, denied.calls.Load(), int64(10*60), "one attempt in a second asks each node three times")
+			stats := l.Stats()
+			require.Contains(t, stats.DenialReason, "permission denied by")
+			require.Len(t, stats.Overdue, 1)
+			require.Contains(t, stats.Overdue[0].Reason, "permission denied by")
+
+			denied.denyAt()
+			time.Sleep(3 * time.Second)
+			require.Equal(t, []int64{50, 1, 1}, []int64{leading.Load(), slots.Load(), holders.Load()})
+			require.Empty(t, l.Stats().DenialReason)
+			require.NoError(t, l.Close())
+			loops.Wait()
+		})
+	}
+}
+
+func TestCloseEndsLoopsThatAreDenied(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		l, _ := w.connectDenied(group...)
+		errs := make(chan error)
+		go func() { errs <- l.Lead(background, "x", nil) }()
+		go func() {
+			errs <- l.Every(background, "job", time.Second, func(context.Context, time.Time, Token) error { return nil })
+		}()
+		time.Sleep(time.Minute)
+		require.NoError(t, l.Close())
+		require.ErrorIs(t, <-errs, ErrClosed)
+		require.ErrorIs(t, <-errs, ErrClosed)
+	})
+}
+
+func TestDenialOfOneNodeFailsNoCall(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		leader := w.leader()
+		l, denied := w.connectDenied(without(leader)...)
+		_, err := l.List(t.Context(), "")
+		require.NoError(t, err, "only followers deny")
+
+		denied.denyAt(leader)
+		_, err = l.AcquireWithin(t.Context(), "x", time.Minute)
+		require.ErrorIs(t, err, context.DeadlineExceeded)
+		require.ErrorContains(t, err, "permission denied by "+leader)
+		require.Contains(t, l.Stats().DenialReason, "permission denied by "+leader)
+
+		time.AfterFunc(5*time.Second, func() { _ = w.of(leader).Node().TransferLeadership(background, without(leader)[0]) })
+		held, err := l.AcquireWithin(t.Context(), "x", 10*time.Second)
+		require.NoError(t, err, "another node leads")
+		held.Release()
+	})
+}
+
+func TestShortDenialCostsNoLeaseAndNoPlace(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		l, denied := w.connectDenied()
+		held, other := w.acquire(l, "x"), w.acquire(w.of("a"), "y")
+		waited := make(chan error)
+		go func() {
+			_, err := l.Acquire(t.Context(), "y")
+			waited <- err
+		}()
+		time.Sleep(time.Second)
+		denied.denyAt(group...)
+		time.Sleep(testTTL / 2)
+		denied.denyAt()
+		time.Sleep(2 * testTTL)
+		require.NoError(t, held.Context().Err())
+		other.Release()
+		require.NoError(t, <-waited)
+
+		denied.denyAt(group...)
+		_, err := l.AcquireWithin(t.Context(), "z", testTTL)
+		require.ErrorIs(t, err, transport.ErrDenied)
+		require.ErrorIs(t, context.Cause(held.Context()), ErrLost)
+	})
+}
+
+func TestEveryReturnsADenialInsideOfItsJob(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		l, _ := w.connectDenied(group...)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var denial error
+		err := w.of("a").Every(ctx, "job", time.Second, func(ctx context.Context, _ time.Time, _ Token) error {
+			_, denial = l.Acquire(ctx, "x")
+			return denial
+		})
+		require.ErrorIs(t, err, transport.ErrDenied)
+		require.Same(t, denial, err)
+	})
+}
