@@ -2,20 +2,35 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/raft"
 )
 
 // readiness keeps a process from opening and renewing sessions while Config.CheckReady fails. The
 // zero value is always ready.
 type readiness struct {
 	check    func(ctx context.Context) error
-	interval time.Duration          // between two checks that fail
-	failure  atomic.Pointer[string] // of the latest check, while a goroutine waits
+	interval time.Duration         // between two checks that fail
+	checking *semaphore.Weighted   // held during a check, which need not be safe for concurrent use
+	waiting  atomic.Int64          // calls of await
+	failure  atomic.Pointer[error] // of the latest check, while a goroutine waits
+}
+
+// checkOnce calls the check, which must not be nil.
+func (r *readiness) checkOnce(ctx context.Context) error {
+	if err := r.checking.Acquire(ctx, 1); err != nil {
+		return err
+	}
+	defer r.checking.Release(1)
+	return r.check(ctx)
 }
 
 // await waits until the check succeeds or ctx ends.
@@ -23,26 +38,54 @@ func (r *readiness) await(ctx context.Context) error {
 	if r.check == nil {
 		return nil
 	}
-	defer r.failure.Store(nil)
+	r.waiting.Add(1)
+	defer func() {
+		if r.waiting.Add(-1) == 0 {
+			r.failure.Store(nil)
+		}
+	}()
 	for {
-		err := r.check(ctx)
+		err := r.checkOnce(ctx)
 		if err == nil {
+			r.failure.Store(nil)
 			return nil
 		}
-		reason := err.Error()
-		r.failure.Store(&reason)
+		r.failure.Store(&err)
 		if !wait.Slept(ctx, r.interval) {
-			return notReady(reason, contexterror.Of(ctx))
+			return notReady(err.Error(), contexterror.Of(ctx))
 		}
 	}
 }
 
 // reason returns why the process is not ready, or "".
 func (r *readiness) reason() string {
-	if reason := r.failure.Load(); reason != nil {
-		return *reason
+	if failure := r.failure.Load(); failure != nil {
+		return (*failure).Error()
 	}
 	return ""
+}
+
+// mayStartSlot reports whether this process may start a slot. Other failures of the check may end before the
+// leases do, so only a node that was removed needs a check for each slot.
+func (l *Leases) mayStartSlot(ctx context.Context) bool {
+	if l.readiness.check == nil {
+		return true
+	}
+	if failure := l.readiness.failure.Load(); failure != nil && errors.Is(*failure, raft.ErrRemoved) {
+		return false
+	}
+	status := l.member.node.Status()
+	if status.Last == 0 || status.Membership.Contains(status.Node) {
+		return true
+	}
+	return l.readiness.checkOnce(ctx) == nil
+}
+
+// awaitReadiness waits until the check succeeds, ctx ends, or the Leases are closed.
+func (l *Leases) awaitReadiness(ctx context.Context) error {
+	ctx, cancel := l.untilClosed(ctx)
+	defer cancel()
+	return l.readiness.await(ctx)
 }
 
 func notReady(reason string, err error) error {
