@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"strconv"
 	"time"
 
@@ -68,9 +67,6 @@ type connectHook struct{ member *member }
 
 // OnBrokerConnect implements kgo.HookBrokerConnect.
 func (h connectHook) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
-	if dial, ok := errors.AsType[*net.OpError](err); ok && dial.Op == "dial" && len(h.member.window.partitionIDs()) > 0 {
-		markTemporary(dial)
-	}
 	if h.member.stopping.Err() != nil {
 		return
 	}
@@ -79,19 +75,3 @@ func (h connectHook) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration,
 	}
 	h.member.report(brokerProblem(broker.NodeID), err)
 }
-
-// markTemporary makes the client retry a request after a refused connection. It would otherwise
-// give up its partitions after two of them, long before the session ends. The client has no option
-// for that, and does not show its dialer before it starts, so the hook changes the error in place.
-func markTemporary(dial *net.OpError) {
-	if cause, ok := dial.Err.(*os.SyscallError); ok && !cause.Timeout() {
-		dial.Err = temporaryError{cause}
-	}
-}
-
-// A temporaryError hides the type of its cause, for which the client has a rule of its own.
-type temporaryError struct{ cause *os.SyscallError }
-
-func (e temporaryError) Error() string   { return e.cause.Error() }
-func (e temporaryError) Unwrap() error   { return e.cause.Err }
-func (e temporaryError) Temporary() bool { return true }

@@ -3,7 +3,10 @@ package kafka
 import (
 	"context"
 	"errors"
+	"net"
+	"os"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -170,6 +173,30 @@ func TestRefusedConnectionsCancelHandlersOnlyAfterALease(t *testing.T) {
 		})
 	}
 }
+
+// The dialer may keep its error, and the logger may pass it to another goroutine.
+func TestAFailedDialIsRetriedWithoutAChangeToItsError(t *testing.T) {
+	for _, cause := range []error{os.NewSyscallError("connect", syscall.ECONNREFUSED), &net.DNSError{IsNotFound: true}} {
+		failure := &net.OpError{Op: "dial", Err: cause}
+		var hooks clientCounter
+		client, err := newRetryingClient([]kgo.Opt{
+			kgo.WithHooks(&hooks),
+			kgo.Dialer(func(context.Context, string, string) (net.Conn, error) { return nil, failure }),
+		}, func() bool { return true })
+		require.NoError(t, err)
+		_, err = client.OptValue(kgo.Dialer).(dialFunc)(t.Context(), "tcp", "")
+		client.Close()
+		require.True(t, kgo.IsRetryableBrokerErr(err))
+		require.ErrorIs(t, err, cause)
+		require.EqualError(t, err, failure.Error())
+		require.Same(t, cause, failure.Err)
+		require.EqualValues(t, 1, hooks)
+	}
+}
+
+type clientCounter int
+
+func (c *clientCounter) OnNewClient(*kgo.Client) { *c++ }
 
 func TestFetchesThatFailAreAProblemAndAreNotRepeatedAtOnce(t *testing.T) {
 	for _, cause := range []*kerr.Error{kerr.CorruptMessage, kerr.KafkaStorageError, kerr.UnknownServerError} {
