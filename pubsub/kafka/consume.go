@@ -32,7 +32,7 @@ import (
 // opts configure the client. Consume refuses those that choose what to consume, how to be a member
 // of the group, or how to produce unsafely. It always reads with kgo.ReadCommitted, and replaces
 // kgo.WithContext, kgo.SessionTimeout, kgo.HeartbeatInterval and kgo.RebalanceTimeout. It fetches
-// less than kgo.FetchMaxBytes and kgo.FetchMaxPartitionBytes allow if its memory requires that.
+// less than kgo.FetchMaxBytes allows if its memory requires that.
 func Consume(ctx context.Context, topic string, group pubsub.Group, handle pubsub.Handler, opts ...kgo.Opt) error {
 	s, err := newSettings(topic, group, handle, opts)
 	if err != nil {

@@ -54,20 +54,16 @@ func (m *member) endPoll(ctx context.Context) error {
 	return ctx.Err()
 }
 
-// fetchLimiter returns a function that fits the next fetches to the unused memory, within the
-// limits of the caller's options. The first fetches are small, because they may be compressed well.
+// fetchLimiter returns a function that fits the next responses to the unused memory, within the
+// caller's limit. It leaves the limit of a partition alone. A fetch session keeps that one until the
+// partition has had records, and larger batches would then arrive one by one.
 func (m *member) fetchLimiter() func() {
 	maxBytes, _ := m.client.OptValue(kgo.FetchMaxBytes).(int32)
 	maxPartitionBytes, _ := m.client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
-	expansion, largestBatch := 32.0, int32(0)
 	return func() {
-		if measured, largest := m.batches.take(); largest > 0 {
-			expansion, largestBatch = measured, int32(largest)
-		}
-		onWire := func(memory int) int32 { return 1 + int32(float64(memory)/expansion) }
-		// With a limit below the size of a batch, a response has records of only one partition.
-		partitionBytes := max(onWire(m.window.divideBudget()), largestBatch)
-		m.client.UpdateFetchMaxBytes(min(maxBytes, onWire(maxResponseBytes)), min(maxPartitionBytes, partitionBytes))
+		expansion, brokers := m.batches.take()
+		onWire := int32(1 + float64(m.window.divideBudget(brokers))/expansion)
+		m.client.UpdateFetchMaxBytes(min(maxBytes, onWire), maxPartitionBytes)
 	}
 }
 

@@ -30,7 +30,7 @@ type member struct {
 	client     *kgo.Client
 	window     *window
 	problems   *problems
-	batches    batchMeter
+	batches    *batchMeter
 	latestPoll atomic.Pointer[poll]
 
 	// The IDs tell topics from earlier ones with the same names. They are zero before Kafka 2.8.
@@ -47,7 +47,7 @@ type member struct {
 
 // runMember consumes until ctx ends or the member fails.
 func runMember(ctx context.Context, s settings) error {
-	m := &member{settings: s, problems: newProblems(s.Logger), recheckTopics: make(chan struct{}, 1)}
+	m := &member{settings: s, problems: newProblems(s.Logger), batches: newBatchMeter(), recheckTopics: make(chan struct{}, 1)}
 	m.window = newWindow(s, m.setPause)
 	m.stopping, m.stop = context.WithCancel(ctx)
 	defer m.stop()

@@ -127,8 +127,33 @@ func (p *process) unsettledBytes() int {
 	return memoryBudget - w.unusedBytes
 }
 
-// Kafka exceeds the limit of a partition only for the first batch of a response. The test has no
-// fetch sessions, because kfake does not rotate their partitions as Kafka does.
+// Kafka exceeds the limit of a partition only for the first batch of a response, and a fetch session
+// keeps that limit until the partition has had records.
+func TestLargeBatchesOfAllPartitionsArriveTogether(t *testing.T) {
+	for _, partitions := range []int32{4, 16} {
+		inCluster(t, partitions, func(t *testing.T, c *cluster) {
+			const records, roundTrip = 32, 50 * time.Millisecond
+			producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+			value := make([]byte, 600<<10)
+			for i := range int32(records) {
+				require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Partition: i % partitions, Value: value}).FirstErr())
+			}
+			c.fetchDelay.Store(int64(roundTrip))
+			var first, last atomic.Int64
+			p := c.start(pubsub.Group{Concurrent: 64}, func(context.Context, pubsub.Message) error {
+				first.CompareAndSwap(0, time.Now().UnixNano())
+				last.Store(time.Now().UnixNano())
+				return nil
+			})
+			settle()
+			require.Len(t, p.numbers(), records)
+			roundTrips := int(time.Duration(last.Load()-first.Load()) / roundTrip)
+			perResponse := min(int(partitions), maxResponseBytes/len(value))
+			require.LessOrEqual(t, roundTrips, 3+records/perResponse) // the first responses are small
+		}, kfake.Ports(19092))
+	}
+}
+
 func TestAResponseHasSeveralBatchesThatExceedTheShareOfAPartition(t *testing.T) {
 	const partitions, records = 100, 200
 	inCluster(t, partitions, func(t *testing.T, c *cluster) {
@@ -145,7 +170,7 @@ func TestAResponseHasSeveralBatchesThatExceedTheShareOfAPartition(t *testing.T) 
 				fetches.Add(1) // the records of a response are handled at the same time
 			}
 			return nil
-		}, kgo.DisableFetchSessions())
+		})
 		settle()
 		require.EqualValues(t, records, handled.Load())
 		require.Less(t, fetches.Load(), int64(records/5))

@@ -75,7 +75,7 @@ func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
 	}
 	required := []kgo.Opt{
 		kgo.WithContext(ctx),
-		kgo.WithHooks(connectHook{m}, &m.batches),
+		kgo.WithHooks(connectHook{m}, m.batches),
 		kgo.ConsumerGroup(m.Name),
 		kgo.DisableAutoCommit(),
 		kgo.SessionTimeout(m.session()),

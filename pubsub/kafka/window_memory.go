@@ -14,7 +14,8 @@ const (
 	memoryBudget = 96 << 20
 	// minShare is what a partition may have in any case, so that none starves.
 	minShare = 256 << 10
-	// maxResponseBytes is the memory that the records of one response should take.
+	// The memory that the records of one response should take is between these.
+	minResponseBytes = 512 << 10
 	maxResponseBytes = 8 << 20
 )
 
@@ -26,12 +27,13 @@ func (w *window) readAhead() int {
 	return min(max(w.unusedBytes/max(2*w.backlogs, 8), minShare), maxFetchedBytes)
 }
 
-// divideBudget pauses and resumes the partitions, and returns how far each may read ahead.
-func (w *window) divideBudget() int {
+// divideBudget pauses and resumes the partitions. It returns how much a response may bring. Each
+// broker can send two of those before the next call has an effect.
+func (w *window) divideBudget(brokers int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.updatePauses()
-	return w.readAhead()
+	return min(max(w.unusedBytes/max(2*brokers, 4), minResponseBytes), maxResponseBytes)
 }
 
 func (w *window) updatePauses() {
@@ -64,26 +66,31 @@ func (w *window) updatePause(p *partition) {
 // many times as much memory.
 type batchMeter struct {
 	mu           sync.Mutex
-	wire, memory float64 // of the batches since the last call of take
-	largest      int     // on the wire, of the same batches
+	wire, memory float64        // of the batches since the last call of take
+	expansion    float64        // the last result of take
+	brokers      map[int32]bool // those that have sent a batch
 }
 
+// newBatchMeter begins with the expansion of records that are compressed well.
+func newBatchMeter() *batchMeter { return &batchMeter{expansion: 32, brokers: map[int32]bool{}} }
+
 // OnFetchBatchRead implements kgo.HookFetchBatchRead.
-func (s *batchMeter) OnFetchBatchRead(_ kgo.BrokerMetadata, _ string, _ int32, batch kgo.FetchBatchMetrics) {
+func (s *batchMeter) OnFetchBatchRead(broker kgo.BrokerMetadata, _ string, _ int32, batch kgo.FetchBatchMetrics) {
 	const batchHeader = 61
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.brokers[broker.NodeID] = true
 	s.wire += float64(batchHeader + batch.CompressedBytes)
-	s.largest = max(s.largest, batchHeader+batch.CompressedBytes)
 	s.memory += float64(batchHeader + batch.UncompressedBytes + batch.NumRecords*recordOverhead)
 }
 
-// take returns the memory that a byte of the latest batches takes, and the size of the largest one
-// on the wire. That size is 0 if none has arrived.
-func (s *batchMeter) take() (expansion float64, largest int) {
+// take returns the memory that a byte of the latest batches takes, and how many brokers send batches.
+func (s *batchMeter) take() (expansion float64, brokers int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	expansion, largest = max(s.memory/max(s.wire, 1), 1), s.largest
-	s.wire, s.memory, s.largest = 0, 0, 0
-	return expansion, largest
+	if s.wire > 0 {
+		s.expansion = max(s.memory/s.wire, 1)
+	}
+	s.wire, s.memory = 0, 0
+	return s.expansion, len(s.brokers)
 }
