@@ -168,7 +168,7 @@ func (m *member) watchLoop(ctx context.Context) {
 		m.problems.expire()
 		select {
 		case <-m.recheckTopics:
-			if m.checkTopicRemains(ctx) == nil {
+			if err := m.checkTopicRemains(ctx); err == nil || errors.Is(err, errNoTopicID) {
 				m.checkLetterTopicRemains(ctx)
 			}
 		default:

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -93,6 +94,61 @@ func TestACommitFromAnotherClusterOrWithoutAnOriginCounts(t *testing.T) {
 			require.Equal(t, newOrigin("kfake", c.TopicInfo(topic).TopicID), parseOrigin(c.committed(0).Metadata))
 		})
 	}
+}
+
+// A tool that mirrors a group keeps the metadata, but translates the name of the topic or the offset.
+func TestACommitThatAToolHasTranslatedCounts(t *testing.T) {
+	for _, metadata := range []string{checkpoint{end: 8}.metadata("old."+topic, 0), checkpoint{end: 500}.metadata(topic, 0)} {
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			c.produce(numbered(0, 10, 10)...)
+			c.commitAsTool(8, metadata+newOrigin("kfake", [16]byte{1}).suffix())
+			p := c.start(pubsub.Group{}, nil)
+			settle()
+			require.Equal(t, []int{8, 9}, p.numbers())
+		})
+	}
+}
+
+// hideTopicIDs answers the member's questions for a topic as a broker before Kafka 2.8 would.
+func (c *cluster) hideTopicIDs(hidden *atomic.Bool) {
+	brokers, err := kmsg.NewPtrMetadataRequest().RequestWith(c.t.Context(), c.client())
+	require.NoError(c.t, err)
+	c.ControlKey(int16(kmsg.Metadata), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		request := r.(*kmsg.MetadataRequest)
+		if !hidden.Load() || len(request.Topics) != 1 {
+			return nil, nil, false
+		}
+		response := *brokers
+		response.Version = request.Version
+		response.Topics = nil
+		for _, t := range brokers.Topics {
+			if *t.Topic == orEmpty(request.Topics[0].Topic) {
+				t.TopicID = [16]byte{}
+				response.Topics = append(response.Topics, t)
+			}
+		}
+		return &response, nil, true
+	})
+}
+
+func TestABrokerWithoutTopicIDsDoesNotEndConsume(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		var hidden atomic.Bool
+		c.hideTopicIDs(&hidden)
+		p := c.start(pubsub.Group{}, nil)
+		settle()
+		c.produce(numbered(0, 1, 1)...)
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Topic: topic, Err: kerr.UnknownTopicOrPartition, Count: 3})
+		hidden.Store(true)
+		settle()
+		hidden.Store(false)
+		c.produce(numbered(1, 1, 1)...)
+		settle()
+		require.Equal(t, []int{0, 1}, p.numbers())
+		require.NoError(t, p.Err())
+		require.NotContains(t, p.logged(), "created again")
+	}, withoutTopicIDs())
 }
 
 // The idle member gets the partition of a topic that was created again after the member had started.

@@ -98,12 +98,13 @@ func (m *member) checkOrigins(ctx context.Context, commits []kmsg.OffsetFetchRes
 
 func (m *member) checkpointOf(p kmsg.OffsetFetchResponseTopicPartition) checkpoint {
 	metadata := orEmpty(p.Metadata)
-	if m.origin.replaces(parseOrigin(metadata)) {
+	c, err := parseCommit(m.topic, p.Partition, p.Offset, metadata)
+	isCopied := errors.Is(err, errDamagedMetadata) // a tool has chosen the topic or the offset
+	if !isCopied && m.origin.replaces(parseOrigin(metadata)) {
 		m.Logger.WarnContext(m.stopping, "kafka: reading a partition from its start, because its commit is for an earlier topic of that name",
 			"partition", p.Partition, "offset", p.Offset)
 		return checkpoint{end: 0, epoch: noEpoch}
 	}
-	c, err := parseCommit(m.topic, p.Partition, p.Offset, metadata)
 	if err != nil {
 		m.Logger.WarnContext(m.stopping, "kafka: ignoring the metadata of a commit, delivering all records from its offset on",
 			"reason", err, "partition", p.Partition, "offset", p.Offset)

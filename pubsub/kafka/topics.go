@@ -20,6 +20,9 @@ const metadataDelay = 3 * time.Second
 // keeps the ID of the old one.
 var errNewLetterTopic = errors.New("kafka: the dead-letter topic was created again")
 
+// errNoTopicID is the answer of a broker before Kafka 2.8 in a cluster that also has later ones.
+var errNoTopicID = errors.New("a broker does not tell the ID of the topic")
+
 // findTopics checks that the topic and its dead-letter topic exist, and notes their IDs.
 func (m *member) findTopics(ctx context.Context) error {
 	topicID, clusterID, err := m.findTopic(ctx, m.topic, func() {})
@@ -88,7 +91,10 @@ func (m *member) checkTopicRemains(ctx context.Context) error {
 	switch {
 	case ctx.Err() != nil:
 		err = ctx.Err()
-	case err == nil && m.topicID != [16]byte{} && id != m.topicID:
+	case err != nil, m.topicID == [16]byte{}:
+	case id == [16]byte{}:
+		err = errNoTopicID
+	case id != m.topicID:
 		err = fmt.Errorf("%w: topic %s was deleted and created again", pubsub.ErrNotFound, m.topic)
 	}
 	m.topicIsMissing.Store(errors.Is(err, pubsub.ErrNotFound))
@@ -103,7 +109,7 @@ func (m *member) checkLetterTopicRemains(ctx context.Context) {
 	case ctx.Err() != nil:
 	case err != nil:
 		m.failIfPermanent(err)
-	case m.letterTopicID != [16]byte{} && id != m.letterTopicID:
+	case m.letterTopicID != [16]byte{} && id != [16]byte{} && id != m.letterTopicID:
 		m.fail(errNewLetterTopic)
 	}
 }

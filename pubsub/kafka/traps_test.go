@@ -370,7 +370,8 @@ func TestAMemberThatIsRemovedDuringARebalanceReadsTheCommitsAgain(t *testing.T) 
 }
 
 // The cluster loses the records from offset 5 on while the group has no consumer. kfake cannot
-// truncate a log, so the test repeats the commit over a log that a new leader has continued.
+// truncate a log, so the test repeats the commit over a log that a new leader has continued. A topic
+// keeps its ID through an election, so the commit gets the ID of the second topic.
 func TestOffsetsThatKafkaUsesAgainBetweenOwnersAreDelivered(t *testing.T) {
 	for _, head := range []int{-1, 2, 7} {
 		var commit kfake.GroupCommit
@@ -384,7 +385,8 @@ func TestOffsetsThatKafkaUsesAgainBetweenOwnersAreDelivered(t *testing.T) {
 			c.lostFrom.Store(5)
 			require.NoError(t, c.MoveTopicPartition(topic, 0, (c.LeaderFor(topic, 0)+1)%3))
 			c.produce(numbered(100, 8, 200)...)
-			c.commitWithEpoch(commit.Offset, commit.LeaderEpoch, commit.Metadata)
+			sameTopic := newOrigin("kfake", c.TopicInfo(topic).TopicID)
+			c.commitWithEpoch(commit.Offset, commit.LeaderEpoch, strings.TrimRight(commit.Metadata, "\n\r")+sameTopic.suffix())
 			p := c.start(pubsub.Group{}, nil)
 			settle()
 			want := numbers(100, 8)
@@ -392,7 +394,7 @@ func TestOffsetsThatKafkaUsesAgainBetweenOwnersAreDelivered(t *testing.T) {
 				want = append([]int{2}, want...)
 			}
 			require.Equal(t, want, p.numbers(), "head %d", head)
-		}, kfake.ClusterID("other"))
+		})
 	}
 }
 
