@@ -17,7 +17,8 @@ import "io"
 // takes a new snapshot later.
 //
 // A Storage may also have this method, which Node.DiskSpace calls. It may be called at any
-// time, and must not wait for other calls:
+// time, and must not wait for other calls. Its error should match fs.ErrNotExist if the data
+// would not be found after a restart, and errors.ErrUnsupported if the space cannot be measured:
 //
 //	DiskSpace() (free, total uint64, err error)
 type Storage interface {

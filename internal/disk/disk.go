@@ -18,6 +18,8 @@ type FS interface {
 	MakeDir(dir string) error
 	// List returns the names of the files in a directory, in order.
 	List(dir string) ([]string, error)
+	// Stat describes a file or a directory.
+	Stat(name string) (Info, error)
 	// Open opens a file for reading.
 	Open(name string) (File, error)
 	// OpenWrite opens an existing file for reading and writing.
@@ -48,6 +50,8 @@ type File interface {
 	// Sync syncs the contents and the length. If it returns an error, another call of
 	// Sync may return nil although data is lost.
 	Sync() error
+	// Unlinked reports whether the file certainly has no name in any directory.
+	Unlinked() bool
 }
 
 // ReadFull fills p. It returns an error if the file is too short.

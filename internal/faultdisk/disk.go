@@ -35,6 +35,8 @@ type Disk struct {
 	durable map[string]*node // as of the last SyncDir
 	pending []nameChange     // changes since the last SyncDir, in order
 	locks   map[string]bool
+	dirs    map[string]directory
+	lastID  uint64
 
 	restarts int // number of calls of Kill and Crash; files from before are closed
 	down     bool
@@ -56,11 +58,9 @@ func New(seed uint64) *Disk {
 		names:   map[string]*node{},
 		durable: map[string]*node{},
 		locks:   map[string]bool{},
+		dirs:    map[string]directory{},
 	}
 }
-
-// MakeDir does nothing, because directories are only parts of names.
-func (d *Disk) MakeDir(string) error { return d.checkRunning() }
 
 func (d *Disk) checkRunning() error {
 	d.mu.Lock()
@@ -109,6 +109,9 @@ func (d *Disk) Create(name string) (disk.File, error) {
 	defer d.mu.Unlock()
 	if d.names[name] != nil && !d.down {
 		return nil, &fs.PathError{Op: "create", Path: name, Err: fs.ErrExist}
+	}
+	if d.isRemoved(filepath.Dir(name)) && !d.down {
+		return nil, &fs.PathError{Op: "create", Path: name, Err: fs.ErrNotExist}
 	}
 	n := &node{}
 	return &file{disk: d, node: n, restarts: d.restarts}, d.rename(nameChange{name: name, node: n})

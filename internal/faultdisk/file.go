@@ -11,6 +11,7 @@ const sector = 512
 
 // A node is the contents of a file.
 type node struct {
+	id       uint64   // 0 until the first call of Stat
 	cache    []byte   // what programs read
 	synced   []byte   // what was synced
 	unsynced []change // the changes since the last sync, in order

@@ -2,6 +2,7 @@ package segment
 
 import (
 	"errors"
+	"math"
 	"path/filepath"
 
 	"github.com/parley-go/parley/internal/disk"
@@ -189,13 +190,8 @@ func (w *Writer) Begin(info []byte, room int64) error {
 func (w *Writer) begin(h Header, room int64) error {
 	h.Salt = rng.Uint64()
 	size := max(w.config.SegmentSize, HeaderSize+room)
-	fs, name := w.config.FS, SpareName(h.Number)
-	open := fs.Create
-	if n := len(w.spares); n > 0 {
-		name, open = w.spares[n-1], fs.OpenWrite
-		w.spares = w.spares[:n-1]
-	}
-	f, err := open(w.path(name))
+	fs := w.config.FS
+	f, name, err := w.takeSpare(h.Number)
 	if err != nil {
 		return errors.Join(ErrNotBegun, err)
 	}
@@ -221,6 +217,51 @@ func (w *Writer) begin(h Header, room int64) error {
 	return nil
 }
 
+// takeSpare opens a spare, or creates one for the segment with this number.
+func (w *Writer) takeSpare(number uint64) (f disk.File, name string, err error) {
+	for len(w.spares) > 0 {
+		name = w.spares[len(w.spares)-1]
+		f, err = w.config.FS.OpenWrite(w.path(name))
+		if errors.Is(err, disk.ErrLost) { // the directory may return with the spare
+			return nil, name, err
+		}
+		w.spares = w.spares[:len(w.spares)-1]
+		if !disk.WasMissing(err) {
+			return f, name, err
+		}
+	}
+	name = SpareName(number)
+	f, err = w.config.FS.Create(w.path(name))
+	return f, name, err
+}
+
+// Extend makes room for records in the last segment, for a log that cannot begin another one because
+// its directory is gone. If the file was deleted, nothing can read it again, and its space is reused.
+func (w *Writer) Extend(room int64) error {
+	if err := w.Sync(); err != nil {
+		return err
+	}
+	if w.file.Unlinked() {
+		// If a crash brings the name back, the file must not pass for a segment.
+		if err := initFile(w.file, make([]byte, HeaderSize), w.size); err != nil {
+			return err
+		}
+		w.end, w.synced = HeaderSize, HeaderSize
+	}
+	if w.end+room <= w.size {
+		return nil
+	}
+	size := w.end + max(room, w.config.SegmentSize)
+	if size > min(MaxOffset, math.MaxInt) {
+		return errors.New("the last segment has the largest possible size")
+	}
+	if err := w.file.Allocate(size); err != nil {
+		return err
+	}
+	w.size = size
+	return w.file.Sync()
+}
+
 func initFile(f disk.File, head []byte, size int64) error {
 	if err := f.Allocate(size); err != nil {
 		return err
@@ -239,7 +280,10 @@ func (w *Writer) Free(number uint64, size int64) error {
 		return w.config.FS.Remove(name)
 	}
 	spare := SpareName(number)
-	if err := w.config.FS.Rename(name, w.path(spare)); err != nil {
+	switch err := w.config.FS.Rename(name, w.path(spare)); {
+	case disk.WasMissing(err):
+		return nil
+	case err != nil:
 		return err
 	}
 	w.spares = append(w.spares, spare)

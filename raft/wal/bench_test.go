@@ -79,6 +79,7 @@ type nullFS struct{}
 
 func (nullFS) MakeDir(string) error                 { return nil }
 func (nullFS) List(string) ([]string, error)        { return nil, nil }
+func (nullFS) Stat(string) (disk.Info, error)       { return disk.Info{}, nil }
 func (nullFS) Open(string) (disk.File, error)       { return empty{}, nil }
 func (nullFS) OpenWrite(string) (disk.File, error)  { return empty{}, nil }
 func (nullFS) Create(string) (disk.File, error)     { return empty{}, nil }
@@ -94,4 +95,5 @@ func (empty) WriteAt(p []byte, _ int64) (int, error) { return len(p), nil }
 func (empty) Close() error                           { return nil }
 func (empty) Size() (int64, error)                   { return 64 << 20, nil }
 func (empty) Allocate(int64) error                   { return nil }
+func (empty) Unlinked() bool                         { return false }
 func (empty) Sync() error                            { return nil }

@@ -21,6 +21,9 @@
 //     report success although data is lost. Open the directory again.
 //   - If the disk is full, Save returns an error before it writes anything. No
 //     acknowledged data is lost. Make space and open the directory again.
+//   - If files are deleted, moved or replaced under an open Log, [Log.DiskSpace] reports
+//     that. The Log continues, because the memory of the node may be the last copy. Without
+//     its directory it stays in the open file, and its snapshots end with the process.
 //   - Only one process can open a directory. The lock ends with the process.
 //
 // # What to know

@@ -7,6 +7,7 @@ import (
 	"math"
 	"path/filepath"
 
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/internal/codec"
 )
@@ -59,7 +60,10 @@ func (l *Log) writeIdentity(b []byte) error {
 	if err := l.fs.Rename(temp, l.path(identityName)); err != nil {
 		return err
 	}
-	return l.fs.SyncDir(l.dir)
+	if err := l.fs.SyncDir(l.dir); err != nil {
+		return err
+	}
+	return disk.Track(l.fs, l.path(identityName))
 }
 
 func encodeIdentity(id raft.Identity) []byte {

@@ -75,6 +75,30 @@ func recoverDir(fs disk.FS, dir string, check snapshotCheck) (*recovery, error) 
 	return r, nil
 }
 
+// watch returns a file system that tracks the files that the next Open needs.
+func (r *recovery) watch() (*disk.Watched, error) {
+	watched, err := disk.Watch(r.fs, r.dir, segment.Successor)
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, s := range r.segments {
+		names = append(names, segment.Name(s.number))
+	}
+	if n := len(r.snapshots); n > 0 {
+		names = append(names, r.snapshots[n-1].name())
+	}
+	if r.identified {
+		names = append(names, identityName)
+	}
+	for _, name := range names {
+		if err := disk.Track(watched, filepath.Join(r.dir, name)); err != nil {
+			return nil, err
+		}
+	}
+	return watched, nil
+}
+
 func (r *recovery) listFiles() error {
 	names, err := r.fs.List(r.dir)
 	if err != nil {

@@ -55,7 +55,7 @@ func (l *Log) write(b *raft.Batch, sync bool, reserve int64) error {
 	}
 	room := segment.RecordSize(int64(len(buffer)-segment.PayloadOffset)) + reserve
 	if l.writer.End()+room > l.writer.Size() {
-		if err := l.beginSegment(room); err != nil {
+		if err := l.makeRoom(room); err != nil {
 			return l.fail(err)
 		}
 	}
@@ -64,6 +64,7 @@ func (l *Log) write(b *raft.Batch, sync bool, reserve int64) error {
 		return l.fail(err)
 	}
 	l.hard = b.Hard
+	l.noteRoom()
 	l.nextIndex = l.lastSegment().addBatch(b, l.nextIndex)
 	if !sync {
 		return nil
@@ -89,8 +90,11 @@ func (l *Log) Compact(index uint64) error {
 	if l.err != nil {
 		return l.err
 	}
+	if l.fs.Gone() { // DiskSpace reports that
+		return nil
+	}
 	if l.config.DisableSnapshotCheck {
-		index = min(index, l.snapshots.newest())
+		index = min(index, l.snapshots.newestNamed())
 	} else {
 		index = min(index, l.snapshots.oldest())
 	}
@@ -105,6 +109,7 @@ func (l *Log) Compact(index uint64) error {
 		return err
 	}
 	l.segments = append(l.segments[:0], l.segments[n:]...)
+	l.noteRoom()
 	// Sync before the freed files are reused, so that their old names cannot return
 	// after a crash. If the sync fails, it is unknown which names are on the disk.
 	return errors.Join(err, l.fail(l.fs.SyncDir(l.dir)))

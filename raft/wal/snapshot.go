@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/segment"
@@ -67,13 +68,16 @@ func isTemp(name string) bool {
 
 // snapshots manages the snapshots of a directory. It is safe for concurrent use.
 type snapshots struct {
-	fs  disk.FS
+	fs  *disk.Watched
 	dir string
 
+	onlyUnnamed atomic.Bool // the newest snapshot is not in the directory
+
 	mu        sync.Mutex
-	valid     []snapshotFile // from the oldest to the newest
-	damaged   []snapshotFile // can be removed when the next snapshot is committed
-	tempCount int            // number of calls of tempName
+	valid     []snapshotFile   // from the oldest to the newest
+	damaged   []snapshotFile   // can be removed when the next snapshot is committed
+	tempCount int              // number of calls of tempName
+	unnamed   *unnamedSnapshot // nil, or the newest
 	closed    bool
 }
 
@@ -94,6 +98,24 @@ func (s *snapshots) oldest() uint64 {
 func (s *snapshots) newest() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	return s.newestFile().index
+}
+
+// newestFile returns the newest snapshot, or the zero value. The caller holds mu.
+func (s *snapshots) newestFile() snapshotFile {
+	switch {
+	case s.unnamed != nil:
+		return s.unnamed.id
+	case len(s.valid) == 0:
+		return snapshotFile{}
+	}
+	return s.valid[len(s.valid)-1]
+}
+
+// newestNamed returns the index of the newest snapshot in the directory, or 0.
+func (s *snapshots) newestNamed() uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if len(s.valid) == 0 {
 		return 0
 	}
@@ -104,6 +126,7 @@ func (s *snapshots) close() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
+	s.dropUnnamed()
 }
 
 func (s *snapshots) create(info raft.SnapshotInfo) (raft.SnapshotWriter, error) {
@@ -121,6 +144,10 @@ func (s *snapshots) create(info raft.SnapshotInfo) (raft.SnapshotWriter, error) 
 		return nil, ErrClosed
 	}
 	f, err := s.fs.Create(s.path(temp))
+	if errors.Is(err, disk.ErrLost) {
+		temp = ""
+		f, err = s.fs.CreateUnnamed()
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +165,7 @@ func (s *snapshots) create(info raft.SnapshotInfo) (raft.SnapshotWriter, error) 
 type snapshotWriter struct {
 	snapshots *snapshots
 	id        snapshotFile
-	temp      string
+	temp      string    // empty for an unnamed snapshot
 	file      disk.File // nil after Commit or Abort
 
 	headerCRC uint32 // see snapshot_format.go
@@ -208,9 +235,12 @@ func (w *snapshotWriter) Commit() error {
 	if w.err != nil {
 		return errors.Join(w.err, w.Abort())
 	}
-	err := w.file.Close()
+	f := w.file
 	w.file = nil
-	if err != nil {
+	if w.temp == "" || w.snapshots.fs.Gone() || f.Unlinked() {
+		return w.snapshots.commitUnnamed(w.id, f)
+	}
+	if err := f.Close(); err != nil {
 		return errors.Join(err, w.snapshots.removeTemp(w.temp))
 	}
 	return w.snapshots.commit(w.id, w.temp)
@@ -231,13 +261,18 @@ func (w *snapshotWriter) Abort() error {
 func (s *snapshots) removeTemp(temp string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.closed || temp == "" {
 		return nil
 	}
 	return s.remove(temp)
 }
 
-func (s *snapshots) remove(name string) error { return s.fs.Remove(s.path(name)) }
+func (s *snapshots) remove(name string) error {
+	if err := s.fs.Remove(s.path(name)); !disk.WasMissing(err) {
+		return err
+	}
+	return nil
+}
 
 // commit renames a complete file, and removes the snapshots that are not needed any more.
 func (s *snapshots) commit(id snapshotFile, temp string) error {
@@ -246,7 +281,7 @@ func (s *snapshots) commit(id snapshotFile, temp string) error {
 	if s.closed {
 		return ErrClosed // see removeTemp
 	}
-	if n := len(s.valid); n > 0 && id.compare(s.valid[n-1]) < 0 {
+	if id.compare(s.newestFile()) < 0 {
 		return s.remove(temp)
 	}
 	if err := s.fs.Rename(s.path(temp), s.path(id.name())); err != nil {
@@ -255,6 +290,13 @@ func (s *snapshots) commit(id snapshotFile, temp string) error {
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return err
 	}
+	if err := disk.Track(s.fs, s.path(id.name())); err != nil {
+		return err
+	}
+	if n := len(s.valid); n > 0 && s.valid[n-1] != id {
+		s.fs.Ignore(s.path(s.valid[n-1].name()))
+	}
+	s.dropUnnamed()
 	s.damaged = slices.DeleteFunc(s.damaged, func(b snapshotFile) bool { return b == id })
 	if !slices.Contains(s.valid, id) {
 		s.valid = append(s.valid, id)
@@ -277,6 +319,9 @@ func (s *snapshots) open() (raft.SnapshotReader, error) {
 	if s.closed {
 		return nil, ErrClosed
 	}
+	if s.unnamed != nil {
+		return s.openUnnamed()
+	}
 	if len(s.valid) == 0 {
 		return nil, raft.ErrNoSnapshot
 	}
@@ -288,6 +333,11 @@ func openSnapshot(fs disk.FS, path string) (*snapshotReader, error) {
 	if err != nil {
 		return nil, err
 	}
+	return readSnapshot(f, path)
+}
+
+// readSnapshot returns a reader that owns the file. It closes the file after an error.
+func readSnapshot(f disk.File, path string) (*snapshotReader, error) {
 	l, err := readLayout(f, path)
 	if err != nil {
 		return nil, errors.Join(err, f.Close())

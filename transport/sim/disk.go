@@ -53,6 +53,7 @@ func (m mount) open(f func(name string) (disk.File, error), name string) (disk.F
 func (m mount) MakeDir(dir string) error                 { return m.change(m.disk.MakeDir, dir) }
 func (m mount) Remove(name string) error                 { return m.change(m.disk.Remove, name) }
 func (m mount) SyncDir(dir string) error                 { return m.change(m.disk.SyncDir, dir) }
+func (m mount) Stat(name string) (disk.Info, error)      { return use(m, m.disk.Stat, name) }
 func (m mount) List(dir string) ([]string, error)        { return use(m, m.disk.List, dir) }
 func (m mount) ListDirs(dir string) ([]string, error)    { return use(m, m.disk.ListDirs, dir) }
 func (m mount) Lock(name string) (io.Closer, error)      { return use(m, m.disk.Lock, name) }
