@@ -14,6 +14,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/parley-go/parley/internal/callerror"
 	"github.com/parley-go/parley/internal/draw"
 	"github.com/parley-go/parley/internal/service"
 )
@@ -163,6 +164,7 @@ func (d *discovery) identify(addresses []string) error {
 		calls.Go(func() { names[i], errs[i] = node.Identify(ctx, address) })
 	}
 	calls.Wait()
+	c.setRefusedSeeds(errs)
 	found := map[string]string{}
 	for i, name := range names {
 		if errs[i] == nil && name != c.config.Transport.Local() {
@@ -179,6 +181,19 @@ func (d *discovery) identify(addresses []string) error {
 		c.useCore(func(time.Duration) { c.core.startAlone() })
 	}
 	return err
+}
+
+// setRefusedSeeds records the nodes that the transport has refused in a round of discovery, because
+// they belong to another cluster.
+func (c *Cluster) setRefusedSeeds(errs []error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.refusedSeeds = nil
+	for _, err := range errs {
+		if other, ok := errors.AsType[*callerror.OtherClusterError](err); ok {
+			c.refusedSeeds = append(c.refusedSeeds, other.Node)
+		}
+	}
 }
 
 // withoutMembers returns the addresses at which no member is known, in random order. That of this
@@ -210,8 +225,17 @@ func (d *discovery) report(err error, lookupFails bool) {
 	})
 	if err == nil || !d.missesCluster() {
 		d.problem = ""
-	} else if d.problem != err.Error() {
-		d.problem = err.Error()
+	} else if problem := describeRound(err); d.problem != problem {
+		d.problem = problem
 		c.config.Logger.LogAttrs(c.ctx, slog.LevelWarn, "gossip: no seed was found", slog.Any("error", err))
 	}
+}
+
+// describeRound returns a text that is the same for rounds of discovery with the same failure. Each
+// round may meet other nodes of another cluster, or meet them in another order.
+func describeRound(err error) string {
+	if errors.As(err, new(*callerror.OtherClusterError)) {
+		return noticeOtherCluster.String()
+	}
+	return err.Error()
 }

@@ -27,9 +27,8 @@
 // A node that is not among the voters waits, and is not ready, until an operator adds it. There are
 // two Raft groups, "state" and "lease", so add it to both. No node is added or removed by itself.
 //
-// Only the authority of the certificates keeps clusters apart, so give each cluster its own. If two
-// share one or use Plaintext, a node whose Seeds lead to the other cluster can take the place of the
-// member with its name there, and read and write. Another Config.Cluster does not prevent that.
+// Give each cluster its own Config.Cluster or its own authority. Otherwise a node whose Seeds lead to
+// another cluster can take the place of the member with its name there.
 //
 // A node with an empty disk does not help to start a group if gossip shows a node that has data of
 // it. So let Seeds name all nodes, also later ones. To begin anew on purpose, stop all nodes first.

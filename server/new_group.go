@@ -29,7 +29,7 @@ const (
 	// lost a member try its address about every five seconds.
 	maxSearch = 10 * time.Second
 	// maxJoinWait is how long it then waits until gossip shows all seeds that have answered. A seed of
-	// another cluster never appears there.
+	// another cluster that runs release 4 or earlier answers, but never appears there.
 	maxJoinWait = time.Minute
 	// spreadTime is the time that the values of all members get after that answer.
 	spreadTime = time.Second

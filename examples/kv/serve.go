@@ -47,7 +47,7 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer
 		return errors.Join(err, clients.Close())
 	}
 	config := c.nodeConfig(transport, log)
-	config.gossip = gossip.Config{Seeds: c.seeds.names(), Addresses: addresses, Address: c.address, Cluster: "kv " + c.mode, Interval: c.keepAlive / 2}
+	config.gossip = gossip.Config{Seeds: c.seeds.names(), Addresses: addresses, Address: c.address, Cluster: c.cluster(), Interval: c.keepAlive / 2}
 	node, err := startNode(transport, clients, config)
 	if err != nil {
 		return errors.Join(err, clients.Close(), transport.Close())
@@ -64,10 +64,14 @@ func serve(ctx context.Context, args []string, stdin io.Reader, stderr io.Writer
 	return errors.Join(node.close(), transport.Close())
 }
 
+// cluster returns the name of the cluster, which keeps nodes of different modes apart.
+func (c serveConfig) cluster() string { return "kv " + c.mode }
+
 // startTransport starts the transport for messages between the nodes.
 func (c serveConfig) startTransport(addresses *gossip.Addresses, log *slog.Logger) (*tcp.Transport, error) {
 	timeout := max(c.keepAlive, time.Second)
 	config := tcp.Config{
+		Cluster:          c.cluster(),
 		Plaintext:        c.insecure,
 		Logger:           log,
 		KeepAlive:        c.keepAlive,

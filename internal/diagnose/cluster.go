@@ -10,6 +10,7 @@ import (
 
 	"github.com/parley-go/parley/gossip"
 	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/callerror"
 	"github.com/parley-go/parley/raft/lease"
 	"github.com/parley-go/parley/transport"
 )
@@ -28,10 +29,9 @@ func Gossip(s gossip.Status, hasQuorum bool) (problems []Problem) {
 	}
 	problems = discoveryProblems(s)
 	if len(s.OtherCluster) > 0 {
-		problems = append(problems, Problem{
-			Kind: OtherCluster, Nodes: s.OtherCluster, Text: "this node has another cluster name than " + adminapi.Names(s.OtherCluster),
-			Advice: "stop the node whose cluster name or seeds are wrong, and correct them",
-		})
+		p := otherClusterName(s.OtherCluster)
+		p.cutsOff = s.DiscoverErr != nil
+		problems = append(problems, p)
 	}
 	silent := slices.Sorted(slices.Values(slices.Concat(s.Failed, s.Suspected)))
 	if len(silent) > 0 {
@@ -52,6 +52,15 @@ func Gossip(s gossip.Status, hasQuorum bool) (problems []Problem) {
 	return append(problems, p)
 }
 
+// otherClusterName returns the problem that nodes have another cluster name. Neither side can tell
+// which of them is wrong.
+func otherClusterName(nodes []string) Problem {
+	return Problem{
+		Kind: OtherCluster, Nodes: nodes, Text: "this node has another cluster name than " + adminapi.Names(nodes),
+		Advice: "stop the node whose cluster name or seeds are wrong, and correct them",
+	}
+}
+
 // discoveryProblems returns the problem that the seeds are unknown. A node that has joined needs them
 // only for its next start.
 func discoveryProblems(s gossip.Status) []Problem {
@@ -67,6 +76,8 @@ func discoveryProblems(s gossip.Status) []Problem {
 		p.Text = fmt.Sprintf("DNS does not resolve %s, so %s", adminapi.Name(dns.Name), effect)
 		p.Advice, p.Details = "repair DNS, or correct the seeds", err.Error()
 	case err == nil, joined && errors.Is(err, transport.ErrUnreachable): // silent members are reported as such
+		return nil
+	case len(s.OtherCluster) > 0 && errors.As(err, new(*callerror.OtherClusterError)): // a seed has answered
 		return nil
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		p.Text = "the certificate of a seed is from an authority that this node does not trust, so " + effect

@@ -86,10 +86,30 @@ func Connections(self string, s tcp.Stats) []Problem {
 		}
 	}
 	return slices.Concat(
+		foreignNodes(self, s),
 		refusal(untrusted, "this node refuses the certificate of ", "compare the authorities, the certificates and the clocks of both sides"),
 		refusal(refusing, "the connections of this node are refused by ", "compare the certificates, the names and the clocks of both sides"),
 		refusal(denied, "Config.Allow of this node refuses calls or messages of ", "correct Allow, or stop the sender"),
 	)
+}
+
+// foreignNodes returns one problem for all nodes of other clusters. Their addresses tell them from
+// members that have the same names.
+func foreignNodes(self string, s tcp.Stats) []Problem {
+	if len(s.Foreign) == 0 {
+		return nil
+	}
+	var names, details []string
+	for _, node := range s.Foreign {
+		names = append(names, node.Name)
+		details = append(details, fmt.Sprintf("%s at %s belongs to the cluster %q", adminapi.Name(node.Name), node.Address, node.Cluster))
+	}
+	connected := slices.ContainsFunc(s.Peers, func(peer tcp.PeerStats) bool { return peer.Up && peer.Name != self })
+	needed := slices.ContainsFunc(s.Peers, func(peer tcp.PeerStats) bool { return peer.DialError != "" && slices.Contains(names, peer.Name) })
+	p := otherClusterName(names)
+	p.Details = strings.Join(details, "\n")
+	p.cutsOff = needed && !connected
+	return []Problem{p}
 }
 
 // refusal returns one problem for all peers, so that it can explain why several members do not answer.

@@ -94,6 +94,9 @@ func (t *Transport) acceptStream(raw net.Conn) error {
 // acceptHello checks the hello of a node that has dialled, and makes the stream part of a
 // connection.
 func (t *Transport) acceptHello(sock *socket, h *hello) error {
+	if err := t.checkCluster(sock, h); err != nil {
+		return err
+	}
 	if err := h.check(); err != nil {
 		return err
 	}
@@ -110,6 +113,7 @@ func (t *Transport) acceptHello(sock *socket, h *hello) error {
 	if h.name == t.name && h.conn.started != t.startedAt() {
 		return fmt.Errorf("this node has the same name, %q", t.name)
 	}
+	t.foreign.remove(h.name)
 	for {
 		p, err := t.peer(h.name)
 		if err != nil {

@@ -61,6 +61,8 @@
 // The name of a node must be unique. If two processes use the same one, the other nodes
 // accept the one that was started later, and refuse the other with an error that says so.
 //
+// Set Config.Cluster, so that a node of another cluster is refused if an address leads to it.
+//
 // To stop a node without failing running calls, first call the stop functions that Serve has
 // returned, and then Close.
 //

@@ -3,12 +3,14 @@ package tcp_test
 import (
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"log"
 	"os"
 	"sync/atomic"
 	"time"
 
+	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/tcp"
 )
 
@@ -213,4 +215,27 @@ func connectedPair() (a, b *tcp.Transport) {
 		log.Fatal(err)
 	}
 	return a, b
+}
+
+// A wrong address leads to a node of another cluster.
+func ExampleForeignNode() {
+	staging, err := tcp.Listen("b", "127.0.0.1:0", tcp.Config{Plaintext: true, Cluster: "staging"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer staging.Close()
+	stock, err := tcp.Listen("a", "127.0.0.1:0", tcp.Config{Plaintext: true, Cluster: "stock"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer stock.Close()
+
+	_, err = stock.Identify(context.Background(), staging.Addr().String())
+	fmt.Println(errors.Is(err, transport.ErrUnreachable))
+	for _, node := range stock.Stats().Foreign {
+		fmt.Println(node.Name, "belongs to", node.Cluster)
+	}
+	// Output:
+	// true
+	// b belongs to staging
 }

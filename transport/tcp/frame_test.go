@@ -214,6 +214,7 @@ func FuzzMetadata(f *testing.F) {
 func FuzzHello(f *testing.F) {
 	f.Add(appendHello(nil, &hello{name: "a", target: "b", keepAlive: time.Second}))
 	f.Add(appendHello(nil, &hello{refused: "no"}))
+	f.Add(appendHello(nil, &hello{name: "a", cluster: strings.Repeat("\xff", maxClusterName+1)}))
 	f.Add([]byte("GET / HTTP/1.1\r\n\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if len(b) >= helloPrefix+checksumSize {
@@ -226,6 +227,11 @@ func FuzzHello(f *testing.F) {
 		if h.check() == nil && (len(h.name) == 0 || len(h.name) > transport.MaxName) {
 			t.Fatalf("a name of %d bytes was accepted", len(h.name))
 		}
+		short := shortClusterName(h.cluster)
+		require.LessOrEqual(t, len(short), maxClusterName)
+		again, err := readHello(bytes.NewReader(appendHello(nil, &hello{cluster: short})))
+		require.NoError(t, err)
+		require.Equal(t, short, shortClusterName(again.cluster))
 	})
 }
 

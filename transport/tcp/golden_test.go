@@ -72,3 +72,16 @@ func TestGoldenHellos(t *testing.T) {
 		}
 	}
 }
+
+func TestGoldenHellosWithAClusterName(t *testing.T) {
+	for name, cluster := range map[string]string{"short": "stock", "long": strings.Repeat("stock", 30)} {
+		want := validHello()
+		want.cluster = shortClusterName(cluster)
+		encoded := golden(t, "release5/hello.txt")[name]
+		require.Equal(t, encoded, appendHello(nil, &want), name)
+		got, err := readHello(bytes.NewReader(encoded))
+		require.NoError(t, err)
+		want.oldest, want.newest = 1, 2
+		require.Equal(t, &want, got, name)
+	}
+}

@@ -32,6 +32,7 @@ type hello struct {
 	conn      connID        // of the connection that the stream belongs to
 	large     bool          // the stream is for large bodies
 	keepAlive time.Duration // the Config.KeepAlive of the sender
+	cluster   string        // the Config.Cluster of the sender; see shortClusterName
 	release1  bool          // the hello has tagRelease1
 }
 
@@ -60,7 +61,7 @@ const (
 	newestVersion    = 2
 )
 
-// Tags of the fields. Those from tagStarted on are integers of 8 bytes.
+// Tags of the fields. Those from tagStarted to tagKeepAlive are integers of 8 bytes.
 const (
 	tagName byte = iota + 1
 	tagTarget
@@ -72,6 +73,7 @@ const (
 	// tagRelease1 is in every hello of release 1, whose frames are different although it
 	// announces version 1. No other release may send this tag.
 	tagRelease1
+	tagCluster // since release 5; left out if the name is empty
 )
 
 var (
@@ -94,6 +96,9 @@ func appendHello(b []byte, h *hello) []byte {
 	}
 	for i, n := range []uint64{h.conn.started, h.conn.number, large, uint64(h.keepAlive)} {
 		b = appendField(b, tagStarted+byte(i), binary.LittleEndian.AppendUint64(nil, n))
+	}
+	if h.cluster != "" {
+		b = appendField(b, tagCluster, []byte(h.cluster))
 	}
 	binary.LittleEndian.PutUint16(b[start+6:], uint16(len(b)-start-helloPrefix))
 	return binary.LittleEndian.AppendUint32(b, crc32.Checksum(b[start:], castagnoli))
@@ -170,6 +175,8 @@ func (h *hello) setField(tag byte, value []byte) error {
 		h.keepAlive = time.Duration(n)
 	case tagRelease1:
 		h.release1 = true
+	case tagCluster:
+		h.cluster = string(value)
 	}
 	return nil
 }

@@ -15,6 +15,10 @@ type Stats struct {
 	// Peers has one entry for each node that this node has talked to, sorted by name. To
 	// make room for others, peers without a connection are removed, with their counters.
 	Peers []PeerStats
+	// Foreign has up to 32 nodes of other clusters that this node has dialled or that have dialled
+	// it, sorted by name. A node is removed a minute after the last attempt, or when a node of its
+	// name is accepted.
+	Foreign []ForeignNode
 }
 
 // PeerStats are the counters of one peer.
@@ -32,7 +36,8 @@ type PeerStats struct {
 	// once an attempt succeeds, and a minute after the last one.
 	DialError string
 	// Untrusted says that the attempt failed because this node refused the certificate of the
-	// peer. RefusedByPeer says that the peer refused this node.
+	// peer. RefusedByPeer says that the peer refused this node. Both are false if the peer belongs
+	// to another cluster; see Stats.Foreign.
 	Untrusted, RefusedByPeer bool
 	// Messages are one-way messages. Sent counts what was queued for the peer. Bytes are
 	// those of bodies and service names.
