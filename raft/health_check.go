@@ -56,7 +56,7 @@ func (c healthCheck) member(ctx context.Context, name string) MemberHealth {
 	r, clockOffset, err := c.waitForMember(ctx, name)
 	leader := <-fromLeader
 	if err != nil {
-		m := MemberHealth{Node: name, Problem: err.Error(), Silent: errors.Is(err, errNoAnswer)}
+		m := MemberHealth{Node: name, Problem: err.Error(), Silent: errors.Is(err, errNoAnswer), OtherGroup: err == errOtherGroup}
 		if i := slices.IndexFunc(leader.Peers, func(p peer.Contact) bool { return p.Node == name }); i >= 0 {
 			m.LastContact = leader.Peers[i].Silence
 		}
@@ -117,7 +117,7 @@ func machineClock(t transport.Transport) int64 { return wallclock.Clock(t)().Uni
 var (
 	errNoAnswer     = errors.New("the node does not answer")
 	errOlderRelease = errors.New("the node runs an older release, which does not report its health")
-	errOtherGroup   = errors.New("the node belongs to another group; start it with an empty storage")
+	errOtherGroup   = errors.New("the node belongs to another group, and has data of its own")
 )
 
 // report returns the report of a node that can be a member of the group.

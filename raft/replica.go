@@ -77,6 +77,8 @@ type replica struct {
 	late      lateEntries
 	spaceCall *spaceCall // nil if none is running
 
+	background backgroundProgress
+
 	workers sync.WaitGroup // all goroutines of the node
 }
 
@@ -257,6 +259,7 @@ func (r *replica) tick(out *outbox) {
 		r.retention.tick(now)
 		r.server.CloseIdle(now, openSnapshotTimeout*r.config.Election, r.retention.isHeld)
 		r.checkProgress(now)
+		r.sampleBackgroundWork(now)
 		r.repeatFailedWork(now)
 		r.saver.unpark(false)
 	}
@@ -313,6 +316,7 @@ func (r *replica) close() {
 	}
 	r.flushAndUnlock(now, nil)
 	r.host.unregister(r)
+	defer wait.Remind(closeReminder, r.logSlowClose)()
 	r.workers.Wait()
 }
 

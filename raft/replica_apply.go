@@ -115,8 +115,10 @@ func (r *replica) nextToApply() applyWork {
 	a := &r.applier
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.background.checkpoint.end()
 	if index := a.checkpointDue; index > 0 && r.failure == nil { // also during Close, to spare the next start a Restore
 		a.checkpointDue = 0
+		r.background.checkpoint.begin(r.host.now())
 		return applyWork{checkpoint: index}
 	}
 	if r.closed || r.failure != nil {

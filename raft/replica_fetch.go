@@ -25,6 +25,7 @@ func (r *replica) startFetch() {
 		return
 	}
 	r.snapshots.fetching = true
+	r.background.fetch.begin(r.host.now())
 	f := &snapshot.Fetch{
 		Info: r.core.OfferedSnapshot, Source: r.target(r.core.Leader()), Requests: &r.requests,
 		Heartbeat: r.config.Heartbeat, Election: r.config.Election, Now: r.host.now,
@@ -51,6 +52,7 @@ func (r *replica) finishFetch(f *snapshot.Fetch, err error) {
 	now := r.lock()
 	defer r.flushAndUnlock(now, nil)
 	r.snapshots.fetching, r.snapshots.lastError = false, nil
+	r.background.fetch.end()
 	switch {
 	case r.closed:
 	case errors.Is(err, snapshot.ErrSave):
@@ -112,7 +114,7 @@ func (r *replica) fetch(f *snapshot.Fetch) error {
 		if err == nil {
 			w = created
 		}
-		return created, err
+		return meteredWriter{created, &r.background.fetch}, err
 	})
 	if err != nil {
 		return err

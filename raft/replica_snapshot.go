@@ -24,6 +24,7 @@ func (r *replica) takeSnapshot() {
 	var callers []chan error
 	if !busy {
 		a.snapshot.begin(now)
+		r.background.snapshot.begin(now)
 		a.snapshotDue = false
 		callers, a.snapshotCallers = a.snapshotCallers, nil
 		r.workers.Add(1)
@@ -48,7 +49,9 @@ func (r *replica) takeSnapshot() {
 		defer func() { r.finishSnapshot(info, err, callers) }()
 		if err == nil {
 			err = errors.New("raft: the state machine ended the goroutine that writes the snapshot")
-			err = r.machine.writeSnapshot(r.requestContext, info, table, write)
+			err = r.machine.writeSnapshot(r.requestContext, info, table, func(w io.Writer) error {
+				return write(meteredWriter{w, &r.background.snapshot})
+			})
 		}
 	}()
 }
@@ -63,6 +66,7 @@ func (r *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan er
 		failure = nil // only the callers have wanted this snapshot, and they get the error
 	}
 	work.finish(now, r.config.Election, failure)
+	r.background.snapshot.end()
 	for _, c := range callers {
 		c <- err
 	}
@@ -109,7 +113,7 @@ func (r *replica) repeatFailedWork(now time.Duration) {
 
 // snapshotFailure returns Status.SnapshotFailure. The caller holds mu.
 func (r *replica) snapshotFailure() error {
-	return cmp.Or(r.applier.snapshot.failure, r.saver.compaction.failure)
+	return cmp.Or(r.backgroundStall(r.host.now()), r.applier.snapshot.failure, r.saver.compaction.failure)
 }
 
 // snapshotNow asks the applier for a snapshot, and waits until it is saved.

@@ -25,7 +25,7 @@ func (r *replica) status() Status {
 		First: c.FirstIndex(), Last: c.LastIndex(), Commit: c.CommitIndex(), Applied: r.applier.index,
 		Uncommitted: r.uncommitted, Unapplied: r.unapplied,
 		Membership: c.Membership().Clone(), LastContact: r.leaderSilence(now),
-		Failure: r.failure, SnapshotFailure: r.snapshotFailure(),
+		Failure: r.failure, SnapshotFailure: r.snapshotFailure(), OtherGroupNodes: c.NodesOfOtherGroups(now),
 	}
 	if c.Role() != core.Leader {
 		s.Uncommitted = 0
@@ -153,6 +153,35 @@ func (r *replica) behindReason() string {
 		return fmt.Sprintf("leader %q has sent nothing for %v", r.core.Leader(), silence.Round(time.Millisecond))
 	}
 	return ""
+}
+
+// closeReminder is the time after which Close logs what it waits for.
+const closeReminder = 5 * time.Second
+
+// logSlowClose logs what Close waits for. It does not use the queue, whose goroutine Close waits for.
+func (r *replica) logSlowClose(waited time.Duration) {
+	if logger := r.config.Logger; logger != nil {
+		logger.Warn("raft: Close is still waiting", "for", r.runningWork(), "waited", waited, "node", r.name, "group", r.config.Group)
+	}
+}
+
+// runningWork names the code of the user that has not returned.
+func (r *replica) runningWork() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.applier.running && r.applier.toRestore != nil:
+		return "the state machine, which restores a snapshot or applies the entries before it"
+	case r.background.checkpoint.running:
+		return "the checkpoint of the state machine"
+	case r.applier.running:
+		return fmt.Sprintf("the state machine, which has applied entry %d", r.applier.index)
+	case r.applier.snapshot.running:
+		return "the state machine or the storage, which write a snapshot"
+	case r.saver.running, r.background.fetch.running:
+		return "the storage"
+	}
+	return "the storage, the logger, or the writer of a backup"
 }
 
 // counters returns the Stats that the replica counts.

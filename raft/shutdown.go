@@ -12,7 +12,8 @@ import (
 //
 // Give ctx a deadline of several election timeouts, because commands wait if the group has no
 // majority. If ctx ends first, Shutdown closes the node and returns the error of ctx. Like
-// Close, it still waits for a running call of the StateMachine or the Storage.
+// Close, it still waits for a running call of the StateMachine or the Storage, and after 5 s it
+// logs what it waits for.
 func (n *Node) Shutdown(ctx context.Context) error {
 	return errors.Join(n.handover.drain(ctx), n.Close())
 }
