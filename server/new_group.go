@@ -34,6 +34,9 @@ const (
 	// spreadTime is the time that the values of all members get after that answer.
 	spreadTime = time.Second
 	dataPoll   = 250 * time.Millisecond
+	// noDataDelay is how long an empty node sees no node with data before it reports that. A first start
+	// takes less time.
+	noDataDelay = time.Minute
 )
 
 // A newGroupGuard decides whether this node may help to start a group.
@@ -48,6 +51,7 @@ type newGroupGuard struct {
 	mu        sync.Mutex
 	searching bool              // guarded by mu
 	others    map[string]string // the values of other nodes, if they are set; guarded by mu
+	lastSeen  time.Time         // when another node last had data, or the start of the node; guarded by mu
 }
 
 // A guardedLog is a log that passes on the decision of a guard to its raft.Node.
@@ -58,6 +62,18 @@ type guardedLog struct {
 
 // NewGroupObstacle returns why this node must not help to start the group, or "".
 func (l guardedLog) NewGroupObstacle() string { return l.guard.obstacle() }
+
+// NoNodeHasData returns raft.Status.NoNodeHasData for a node that is empty itself.
+func (l guardedLog) NoNodeHasData() bool { return l.guard.seesNoData() }
+
+// seesNoData reports whether no other node has had data for noDataDelay. A node that has not joined the
+// cluster cannot tell, and gossip reports its problem.
+func (g *newGroupGuard) seesNoData() bool {
+	joined := g.cluster.Status().Joined
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return joined && !g.searching && len(g.others) == 0 && time.Since(g.lastSeen) >= noDataDelay
+}
 
 func (g *newGroupGuard) obstacle() string {
 	g.mu.Lock()
@@ -132,6 +148,9 @@ func (g *newGroupGuard) watchMembers(ctx context.Context) {
 		name, value := event.Member.Name, event.Member.Value(valuePrefix+g.group)
 		isGone := event.Kind == gossip.Failed || event.Kind == gossip.Left
 		g.mu.Lock()
+		if g.others[name] == hasData {
+			g.lastSeen = time.Now()
+		}
 		switch {
 		case name == g.node, value == isOpening && g.others[name] == hasData:
 		case value == "", value == isOpening && isGone:

@@ -52,6 +52,8 @@ func (r Raft) table() Table {
 	}
 	if n := r.FailureTolerance; n != nil && *n > 0 {
 		t.Summary = fmt.Sprintf("Survives %s. %s", Count(*n, "more failure"), t.Summary)
+	} else if n != nil && *n < 0 {
+		t.Summary = "No majority is healthy. " + t.Summary
 	} else if n != nil {
 		t.Summary = "Survives no further failure. " + t.Summary
 	}

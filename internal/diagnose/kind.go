@@ -80,7 +80,7 @@ var kinds = []kindInfo{
 	{kind: MemberSilent, severity: warns, once: true, network: true, causes: []Kind{OtherCluster, HandshakeRefused}},
 	{kind: LinkBroken, severity: warns, once: true, network: true},
 	{kind: MemberUnhealthy, severity: warns, once: true, causes: []Kind{DiskFull, ClockSkew, OtherCluster, HandshakeRefused, MemberSilent}},
-	{kind: NoLeader, severity: fails, once: true, network: true, causes: []Kind{MemberSilent}},
+	{kind: NoLeader, severity: fails, once: true, network: true, causes: []Kind{OtherCluster, MemberSilent}},
 	{kind: NoQuorum, severity: fails, network: true, causes: []Kind{DiskFull, ClockSkew, OtherCluster, MemberSilent, MemberUnhealthy}},
 	{kind: NoProgress, severity: fails, network: true, causes: []Kind{MemberSilent}},
 	{kind: NotReady, severity: warns, network: true, causes: []Kind{MemberSilent, MemberUnhealthy}},

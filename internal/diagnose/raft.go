@@ -81,10 +81,13 @@ func raftProblems(f RaftFacts) []Problem {
 	if s.SnapshotFailure != nil && s.Failure == nil {
 		problems = append(problems, failedSnapshot(s.Node, s.SnapshotFailure))
 	}
+	problems = append(problems, otherGroup(f)...)
 	switch {
 	case s.Failure != nil:
 		p := Problem{Kind: Stopped, Text: "this node has stopped", Advice: "remove the cause, and restart it", NeedsRestart: true, NotReady: true, dependsOn: self}
 		return append(problems, p.withError(s.Failure))
+	case s.NoNodeHasData:
+		return append(problems, noData())
 	case !s.Membership.Contains(s.Node):
 		return append(problems, notAMember(s))
 	case errors.Is(f.HealthErr, raft.ErrClosed):
@@ -104,9 +107,38 @@ func notAMember(s raft.Status) Problem {
 	}
 }
 
+func noData() Problem {
+	return Problem{
+		Kind: NoLeader, Text: "no leader, because this node is empty and sees no node with data", NotReady: true,
+		Advice: "check that each node has its volume and the right directory, and name the first voters only if the service is new",
+	}
+}
+
+// otherGroup returns the problem that two groups have the same name. No node can tell which one is wanted.
+func otherGroup(f RaftFacts) []Problem {
+	nodes := slices.Clone(f.Status.OtherGroupNodes)
+	if f.Health != nil {
+		for _, m := range f.Health.Members {
+			if m.OtherGroup {
+				nodes = append(nodes, m.Node)
+			}
+		}
+	}
+	if len(nodes) == 0 {
+		return nil
+	}
+	slices.Sort(nodes)
+	nodes = slices.Compact(nodes)
+	return []Problem{{
+		Kind: OtherCluster, Nodes: nodes,
+		Text:   "another group with the same name and its own data runs on " + adminapi.Names(nodes),
+		Advice: "stop the writes, take a backup on both sides, and find out which side has the wanted data",
+	}}
+}
+
 func failedSnapshot(node string, err error) Problem {
 	p := Problem{Kind: SnapshotFailed, Nodes: []string{node}, dependsOn: []string{node}}
-	p.Text, p.Advice = "the log of "+adminapi.Name(node)+" grows, because its snapshots fail", "check its disk and its state machine"
+	p.Text, p.Advice = "the snapshots of "+adminapi.Name(node)+" fail or hang, so the log can grow", "check its disk and its state machine"
 	return p.withError(err)
 }
 

@@ -1,0 +1,96 @@
+package server_test
+
+import (
+	"bytes"
+	"context"
+	"log/slog"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/server"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// problems returns the problems of the group "state" on a node.
+func (s *site) problems(name string) []adminapi.Problem {
+	return diagnose.Fold(diagnose.Raft(diagnose.AskRaft(s.within(5*time.Second), s.servers[name].Node)))
+}
+
+// requireFirstProblem returns the text of the first problem of a node, which must be of a kind.
+func (s *site) requireFirstProblem(name string, kind diagnose.Kind) string {
+	s.T().Helper()
+	problems := s.problems(name)
+	require.NotEmpty(s.T(), problems, name)
+	require.EqualValues(s.T(), kind, problems[0].Kind, "%s: %v", name, problems)
+	return problems[0].Text
+}
+
+func TestServiceWithoutAnyDataHasNoLeader(t *testing.T) {
+	simulate(t, 1, []string{"a"}, []string{"b"}, func(t *testing.T, s *site) {
+		s.voters = nil
+		s.machines["c"] = s.Join("c")
+		s.start("c")
+		time.Sleep(70 * time.Second)
+		s.requireFirstProblem("c", diagnose.NotMember)
+
+		s.loseDisks("a", "b")
+		time.Sleep(30 * time.Second)
+		for name := range s.servers {
+			s.requireFirstProblem(name, diagnose.NotMember) // as in a first start
+		}
+		time.Sleep(time.Minute)
+		for name := range s.servers {
+			require.Contains(t, s.requireFirstProblem(name, diagnose.NoLeader), "check that each node has its volume")
+		}
+	})
+}
+
+func TestTwoGroupsOfOneNameAreAnErrorOnBothSides(t *testing.T) {
+	simulate(t, 1, []string{"a"}, []string{"b", "c"}, func(t *testing.T, s *site) {
+		s.crash("b")
+		s.crash("c")
+		s.loseDisks("a")
+		s.requireReady("a")
+		s.start("b")
+		s.start("c")
+		time.Sleep(20 * time.Second)
+		for name := range s.servers {
+			require.Contains(t, s.requireFirstProblem(name, diagnose.OtherCluster), "find out which side has the wanted data")
+			for _, p := range s.problems(name) {
+				require.NotContains(t, p.Text, "empty")
+			}
+		}
+
+		s.voters = nil
+		s.loseDisks("a")
+		s.requireReady("a")
+		time.Sleep(5 * time.Second)
+		for name := range s.servers {
+			require.Empty(t, s.problems(name), name)
+		}
+	})
+}
+
+func TestSlowStopIsLoggedAndNotCutShort(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		var logged bytes.Buffer
+		s, err := server.Start(server.Config{
+			Cluster: "test", Name: "a", Voters: []string{"a"}, Dir: "/data", Plaintext: true, Machine: w.Join("a"),
+			Raft: raft.Config{StateMachine: &counter{}}, Logger: slog.New(slog.NewTextHandler(&logged, nil)),
+		})
+		require.NoError(w.T(), err)
+		s.Go(func(ctx context.Context) error {
+			<-ctx.Done()
+			time.Sleep(20 * time.Second)
+			return nil
+		})
+		require.NoError(w.T(), s.Close())
+		require.GreaterOrEqual(w.T(), w.Elapsed(), 20*time.Second)
+		require.Regexp(w.T(), `(?s)server: stopping.*the stop is still waiting" for="the tasks" waited=15s`, logged.String())
+	})
+}
