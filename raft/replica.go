@@ -77,6 +77,7 @@ type replica struct {
 	late      lateEntries
 	spaceCall *spaceCall // nil if none is running
 
+	lateSpace  lateSpace
 	background backgroundProgress
 
 	workers sync.WaitGroup // all goroutines of the node

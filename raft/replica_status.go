@@ -61,9 +61,12 @@ func (r *replica) leaderSilence(now time.Duration) time.Duration {
 func (r *replica) report() peer.Report {
 	report := r.reportProgress()
 	report.Release = release.Version()
-	free, total, err := r.diskSpace()
-	if err == nil {
+	switch free, total, err := r.measureDisk(); {
+	case err == nil:
 		report.FreeSpace, report.TotalSpace = free, total
+	case isStorageFailure(err):
+		report.Flags |= peer.ReportStalled
+		report.Reason = cmp.Or(report.Reason, "the node may lose its data when it stops: "+err.Error())
 	}
 	report.Clock = machineClock(r.config.Transport)
 	return report

@@ -3,6 +3,7 @@ package server_test
 import (
 	"bytes"
 	"context"
+	"io"
 	"log/slog"
 	"testing"
 	"time"
@@ -11,6 +12,8 @@ import (
 
 	"github.com/parley-go/parley/internal/adminapi"
 	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/faultdisk"
+	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/transport/sim"
@@ -92,5 +95,20 @@ func TestSlowStopIsLoggedAndNotCutShort(t *testing.T) {
 		require.NoError(w.T(), s.Close())
 		require.GreaterOrEqual(w.T(), w.Elapsed(), 20*time.Second)
 		require.Regexp(w.T(), `(?s)server: stopping.*the stop is still waiting" for="the tasks" waited=15s`, logged.String())
+	})
+}
+
+func TestDeletedFilesAreAnErrorAndTheNodesKeepRunning(t *testing.T) {
+	simulate(t, 1, []string{"a", "b", "c"}, nil, func(t *testing.T, s *site) {
+		files := machine.Of(s.machines["c"]).Disk.(interface{ Unwrap() *faultdisk.Disk }).Unwrap()
+		files.RemoveAll("/data")
+		require.Contains(t, s.requireFirstProblem("c", diagnose.StorageFailed), "taken a backup from it")
+		require.Contains(t, s.requireFirstProblem("a", diagnose.MemberUnhealthy), "c is unhealthy")
+		require.ErrorIs(t, s.servers["a"].Host.CanStop(s.within(time.Minute)), raft.ErrUnsafe)
+
+		_, err := s.servers["c"].Propose(s.within(time.Minute), nil)
+		require.NoError(t, err)
+		require.NoError(t, s.servers["c"].Host.CheckAvailable(s.within(time.Minute)))
+		require.NoError(t, s.servers["c"].Node.Backup(s.within(time.Minute), io.Discard))
 	})
 }

@@ -216,3 +216,17 @@ func TestAFailedProbeIsAProblem(t *testing.T) {
 	require.Empty(t, Raft(AskRaft(t.Context(), unreadyNode{})))
 	require.Empty(t, Raft(AskRaft(t.Context(), unreadyNode{raft.ErrClosed})))
 }
+
+func TestOnlyAFailedMeasurementIsAProblem(t *testing.T) {
+	status := unreadyNode{}.Status()
+	for _, err := range []error{nil, errors.ErrUnsupported, raft.ErrClosed, context.DeadlineExceeded} {
+		require.Empty(t, Raft(RaftFacts{Status: status, SpaceErr: err}))
+	}
+	for err, want := range map[error]string{fs.ErrNotExist: "are lost", fs.ErrPermission: "cannot be checked"} {
+		problems := Raft(RaftFacts{Status: status, SpaceErr: err})
+		require.Len(t, problems, 1)
+		require.Equal(t, StorageFailed, problems[0].Kind)
+		require.Contains(t, problems[0].Text, want)
+		require.NoError(t, errors.Join(RestartError(problems), ReadyError(problems)), "a probe must not restart the node")
+	}
+}

@@ -5,12 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/raft"
 )
 
@@ -23,8 +25,9 @@ type RaftNode interface {
 
 // RaftFacts is what a Raft node says about itself and its group.
 type RaftFacts struct {
-	Status raft.Status
-	Space  Space // of this node's disk
+	Status   raft.Status
+	Space    Space // of this node's disk
+	SpaceErr error // why Space is unknown
 
 	Health    *raft.Health // nil if the members were not asked, or after HealthErr
 	HealthErr error
@@ -35,7 +38,12 @@ type RaftFacts struct {
 
 // ReadRaft returns what a node knows without asking another.
 func ReadRaft(node RaftNode) RaftFacts {
-	return RaftFacts{Status: node.Status(), Space: ReadSpace(node)}
+	f := RaftFacts{Status: node.Status()}
+	free, total, err := disk.SpaceUnder(node)
+	if f.SpaceErr = err; err == nil {
+		f.Space = Space{free, total}
+	}
+	return f
 }
 
 // A probedNode has the readiness probe of raft.Node.
@@ -81,7 +89,7 @@ func raftProblems(f RaftFacts) []Problem {
 	if s.SnapshotFailure != nil && s.Failure == nil {
 		problems = append(problems, failedSnapshot(s.Node, s.SnapshotFailure))
 	}
-	problems = append(problems, otherGroup(f)...)
+	problems = slices.Concat(problems, failedStorage(f), otherGroup(f))
 	switch {
 	case s.Failure != nil:
 		p := Problem{Kind: Stopped, Text: "this node has stopped", Advice: "remove the cause, and restart it", NeedsRestart: true, NotReady: true, dependsOn: self}
@@ -105,6 +113,25 @@ func notAMember(s raft.Status) Problem {
 	return Problem{
 		Kind: NotMember, Text: "this node is not a member of the group", Advice: "add it with parley members add, or stop it", Details: s.NoLeaderReason, NotReady: true,
 	}
+}
+
+// failedStorage returns the problem that a running node has lost its files, or cannot check them.
+func failedStorage(f RaftFacts) []Problem {
+	err, self := f.SpaceErr, []string{f.Status.Node}
+	p := Problem{Kind: StorageFailed, Nodes: self, dependsOn: self}
+	switch {
+	case err == nil, f.Status.Failure != nil, errors.Is(err, raft.ErrClosed):
+		return nil
+	case errors.Is(err, fs.ErrNotExist):
+		p.Text = "the files of " + adminapi.Name(f.Status.Node) + " are lost, and its memory may be the last copy"
+		p.Advice = "do not stop it before you have taken a backup from it with parley backup"
+	case errors.Is(err, errors.ErrUnsupported), errors.Is(err, context.DeadlineExceeded): // the node itself reports a disk that hangs
+		return nil
+	default:
+		p.Text = "the files of " + adminapi.Name(f.Status.Node) + " cannot be checked"
+		p.Advice = "take a backup from the running node with parley backup, and check its disk"
+	}
+	return []Problem{p.withError(err)}
 }
 
 func noData() Problem {
