@@ -1,14 +1,17 @@
 package tcp
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 )
 
-// A CertificateStatus describes the certificate that a node shows to its peers.
+// A CertificateStatus describes the certificate that a node shows to its peers. If the node has
+// another one for dialling, the dates say when both are valid, and the Problem may be of either.
 type CertificateStatus struct {
 	// NotBefore and NotAfter say when the certificate is valid. They are zero if the node has none.
 	NotBefore, NotAfter time.Time
@@ -30,7 +33,8 @@ type CertificateStatus struct {
 // With Plaintext, the result is the zero value.
 //
 // Certificate calls GetConfigForClient and GetCertificate of Config.TLS with a ClientHelloInfo that
-// has only a ServerName. It does not call VerifyConnection or VerifyPeerCertificate.
+// has only a ServerName. It calls GetClientCertificate in a handshake within the process, and verifies
+// the result for dialling. It does not call VerifyConnection or VerifyPeerCertificate.
 func (t *Transport) Certificate() CertificateStatus {
 	if t.config.TLS == nil {
 		return CertificateStatus{}
@@ -50,16 +54,67 @@ func (t *Transport) Certificate() CertificateStatus {
 			certificates = []tls.Certificate{*certificate}
 		}
 	}
+	status := t.verifyCertificates(certificates, config)
+	status.ReloadError = reloadErrorOf(config, info)
+	return status
+}
+
+// verifyCertificates verifies the certificates for accepting, and the one for dialling.
+func (t *Transport) verifyCertificates(accepting []tls.Certificate, config *tls.Config) CertificateStatus {
+	if config.GetClientCertificate == nil {
+		return t.verifyCertificate(accepting, config, verifyBothUsages)
+	}
+	dialling, err := clientCertificate(config, t.config.HandshakeTimeout)
+	if err == nil && len(accepting) == 1 && slices.EqualFunc(accepting[0].Certificate, dialling.Certificate, bytes.Equal) {
+		return t.verifyCertificate(accepting, config, verifyBothUsages)
+	}
+	var client CertificateStatus
+	switch {
+	case err == nil:
+		client = t.verifyCertificate([]tls.Certificate{*dialling}, config, verifyForDialling)
+	case t.dials.Load() > 0 && hasSameAuthorities(config) && !errors.Is(err, errNotAsked):
+		// A node that only accepts needs no such certificate, and peers with other authorities
+		// ask for another one.
+		client.Problem = err
+	}
+	if client.Problem != nil {
+		client.Problem = fmt.Errorf("GetClientCertificate: %w", client.Problem)
+	}
+	return combineStatuses(t.verifyCertificate(accepting, config, verifyForAccepting), client)
+}
+
+// verifyCertificate verifies the first of certificates that permits the name of this node.
+func (t *Transport) verifyCertificate(certificates []tls.Certificate, config *tls.Config, verify chainVerifier) CertificateStatus {
 	chain, err := ownChain(certificates, t.name, t.config.VerifyName)
 	if chain == nil {
 		return CertificateStatus{Problem: err}
 	}
-	status := verifyOwnChain(chain, config)
+	status := verifyOwnChain(chain, config, verify)
 	if err != nil {
 		status.Problem, status.WrongName = err, true
 	}
-	status.ReloadError = reloadErrorOf(config, info)
 	return status
+}
+
+// combineStatuses returns the first problem of two certificates, and the time in which both are valid.
+func combineStatuses(a, b CertificateStatus) CertificateStatus {
+	if a.Problem == nil {
+		a.Problem, a.WrongName = b.Problem, b.WrongName
+	}
+	if b.NotBefore.After(a.NotBefore) {
+		a.NotBefore = b.NotBefore
+	}
+	a.NotAfter = earlierEnd(a.NotAfter, b.NotAfter)
+	a.AuthorityNotAfter = earlierEnd(a.AuthorityNotAfter, b.AuthorityNotAfter)
+	return a
+}
+
+// earlierEnd ignores a time that is zero, which means unknown.
+func earlierEnd(a, b time.Time) time.Time {
+	if a.IsZero() || !b.IsZero() && b.Before(a) {
+		return b
+	}
+	return a
 }
 
 // ownChain parses the first of certificates that permits the name. If none does, it returns the
@@ -88,9 +143,9 @@ func ownChain(certificates []tls.Certificate, name string, verifyName func(strin
 }
 
 // verifyOwnChain checks the dates and the authority of this node's certificate.
-func verifyOwnChain(chain []*x509.Certificate, config *tls.Config) CertificateStatus {
+func verifyOwnChain(chain []*x509.Certificate, config *tls.Config, verify chainVerifier) CertificateStatus {
 	leaf, now := chain[0], config.Time()
-	verified, err := verifyBothUsages(chain, config, now)
+	verified, err := verify(chain, config, now)
 	status := CertificateStatus{NotBefore: leaf.NotBefore, NotAfter: leaf.NotAfter, AuthorityNotAfter: authorityNotAfter(verified)}
 	switch {
 	case err == nil:
@@ -105,7 +160,7 @@ func verifyOwnChain(chain []*x509.Certificate, config *tls.Config) CertificateSt
 		return status
 	}
 	// Package x509 reports an expired authority as an unknown one, so look at an earlier date.
-	verified, _ = verifyBothUsages(chain, config, leaf.NotBefore.Add(clockSlack))
+	verified, _ = verify(chain, config, leaf.NotBefore.Add(clockSlack))
 	status.AuthorityNotAfter = authorityNotAfter(verified)
 	if verified != nil && now.After(status.AuthorityNotAfter) {
 		status.Problem = fmt.Errorf("the certificate of the authority expired at %s", formatDate(status.AuthorityNotAfter))
@@ -115,11 +170,39 @@ func verifyOwnChain(chain []*x509.Certificate, config *tls.Config) CertificateSt
 	return status
 }
 
+// A chainVerifier returns the chains from a certificate of this node to its authorities.
+type chainVerifier func(chain []*x509.Certificate, config *tls.Config, at time.Time) ([][]*x509.Certificate, error)
+
+// hasSameAuthorities reports whether a node trusts the same authorities when it accepts and when it
+// dials. If it does not, it cannot know which ones its peers trust.
+func hasSameAuthorities(config *tls.Config) bool {
+	return authorities(config, x509.ExtKeyUsageServerAuth).Equal(authorities(config, x509.ExtKeyUsageClientAuth))
+}
+
+// verifyForAccepting verifies a certificate that is only for accepting.
+func verifyForAccepting(chain []*x509.Certificate, config *tls.Config, at time.Time) ([][]*x509.Certificate, error) {
+	if hasSameAuthorities(config) {
+		return verifyChain(chain, config, x509.ExtKeyUsageServerAuth, at)
+	}
+	return verifyBothUsages(chain, config, at)
+}
+
+// verifyForDialling verifies a certificate that is only for dialling. If the peers may trust other
+// authorities than this node, only the dates of the certificate can fail the check.
+func verifyForDialling(chain []*x509.Certificate, config *tls.Config, at time.Time) ([][]*x509.Certificate, error) {
+	verified, err := verifyChain(chain, config, x509.ExtKeyUsageClientAuth, at)
+	isWithinDates := !at.Before(chain[0].NotBefore) && !at.After(chain[0].NotAfter)
+	if isWithinDates && !hasSameAuthorities(config) {
+		return verified, nil
+	}
+	return verified, err
+}
+
 // verifyBothUsages verifies a certificate for accepting and for dialling. If the node trusts other
 // authorities for the one than for the other, its own certificate needs to pass only one check.
 func verifyBothUsages(chain []*x509.Certificate, config *tls.Config, at time.Time) ([][]*x509.Certificate, error) {
 	const server, client = x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
-	sameAuthorities := authorities(config, server).Equal(authorities(config, client))
+	sameAuthorities := hasSameAuthorities(config)
 	verified, err := verifyChain(chain, config, server, at)
 	if err == nil && !sameAuthorities {
 		return verified, nil

@@ -1,0 +1,123 @@
+package tcp_test
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/transport/tcp"
+)
+
+// signCertificate issues a certificate for one usage. Without an issuer, the result is an authority.
+func signCertificate(t *testing.T, issuer *tls.Certificate, name string, usage x509.ExtKeyUsage, lasts time.Duration) *tls.Certificate {
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	require.NoError(t, err)
+	template := &x509.Certificate{
+		Subject: pkix.Name{CommonName: name}, DNSNames: []string{name}, ExtKeyUsage: []x509.ExtKeyUsage{usage},
+		NotBefore: time.Now().Add(-10 * day), NotAfter: time.Now().Add(lasts), IsCA: issuer == nil, BasicConstraintsValid: true,
+	}
+	if issuer == nil {
+		issuer = &tls.Certificate{Leaf: template, PrivateKey: private}
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, issuer.Leaf, public, issuer.PrivateKey)
+	require.NoError(t, err)
+	leaf, err := x509.ParseCertificate(der)
+	require.NoError(t, err)
+	return &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private, Leaf: leaf}
+}
+
+func poolOf(authority *tls.Certificate) *x509.CertPool {
+	pool := x509.NewCertPool()
+	pool.AddCert(authority.Leaf)
+	return pool
+}
+
+// twoCertificates returns a configuration whose GetClientCertificate uses all of its argument.
+func twoCertificates(authority, accepting, dialling *tls.Certificate) *tls.Config {
+	return &tls.Config{
+		RootCAs:        poolOf(authority),
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return accepting, nil },
+		GetClientCertificate: func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			if dialling == nil || len(request.AcceptableCAs) == 0 {
+				return new(tls.Certificate), nil
+			}
+			return dialling, errors.Join(request.Context().Err(), request.SupportsCertificate(dialling))
+		},
+	}
+}
+
+func TestEachCertificateIsVerifiedForItsOwnUsage(t *testing.T) {
+	const server, client = x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
+	synctest.Test(t, func(t *testing.T) {
+		authority := signCertificate(t, nil, "authority", x509.ExtKeyUsageAny, 1000*day)
+		issue := func(name string, usage x509.ExtKeyUsage, days time.Duration) *tls.Certificate {
+			return signCertificate(t, authority, name, usage, days*day)
+		}
+		for name, test := range map[string]struct {
+			accepting, dialling *tls.Certificate
+			ends                time.Duration
+			problem             string
+		}{
+			"dialling ends first":  {issue("a", server, 90), issue("a", client, 9), 9 * day, ""},
+			"accepting ends first": {issue("a", server, 9), issue("a", client, 90), 9 * day, ""},
+			"dialling has ended":   {issue("a", server, 9), issue("a", client, -1), -day, "GetClientCertificate: the certificate of this node expired"},
+			"accepting has ended":  {issue("a", server, -1), issue("a", client, 9), -day, "the certificate of this node expired"},
+			"two for accepting":    {issue("a", server, 9), issue("a", server, 9), 9 * day, "incompatible key usage"},
+			"two for dialling":     {issue("a", client, 9), issue("a", client, 9), 9 * day, "incompatible key usage"},
+			"another node's":       {issue("a", server, 9), issue("c", client, 9), 9 * day, "does not carry the node name"},
+			"none for dialling":    {issue("a", server, 9), nil, 9 * day, "no certificate for dialling"},
+		} {
+			var network pipeNetwork
+			c := newCluster(t, mutualTLS)
+			a := c.join("a", network.attach("a", tcp.Config{TLS: twoCertificates(authority, test.accepting, test.dialling)}))
+			b := c.join("b", network.attach("b", tcp.Config{TLS: twoCertificates(authority, issue("b", server, 9), issue("b", client, 9))}))
+			err := errors.Join(call(t, a, "b"), call(t, b, "a"))
+			status := a.Certificate()
+			require.WithinDuration(t, time.Now().Add(test.ends), status.NotAfter, time.Minute, name)
+			require.Equal(t, authority.Leaf.NotAfter, status.AuthorityNotAfter, name)
+			require.Equal(t, name == "another node's", status.WrongName, name)
+			if test.problem == "" {
+				require.NoError(t, errors.Join(err, status.Problem), name)
+			} else {
+				require.Error(t, err, name)
+				require.ErrorContains(t, status.Problem, test.problem, name)
+			}
+		}
+	})
+}
+
+func TestNodeThatOnlyAcceptsNeedsNoClientCertificate(t *testing.T) {
+	authority := signCertificate(t, nil, "authority", x509.ExtKeyUsageAny, day)
+	accepting := signCertificate(t, authority, "a", x509.ExtKeyUsageServerAuth, day)
+	a := newCluster(t, mutualTLS).listen("a", tcp.Config{TLS: twoCertificates(authority, accepting, nil)})
+	require.NoError(t, a.Certificate().Problem)
+}
+
+// The node accepts the clients of one authority, and is itself a client of another.
+func TestClientCertificateOfAnAuthorityThatOnlyPeersKnow(t *testing.T) {
+	newAuthority := func(name string) *tls.Certificate { return signCertificate(t, nil, name, x509.ExtKeyUsageAny, 9*day) }
+	servers, ours, theirs := newAuthority("servers"), newAuthority("ours"), newAuthority("theirs")
+	for _, ignoresRequest := range []bool{false, true} {
+		c := newCluster(t, mutualTLS)
+		join := func(name string, issuer, accepted *tls.Certificate) *tcp.Transport {
+			dialling := signCertificate(t, issuer, name, x509.ExtKeyUsageClientAuth, day)
+			config := twoCertificates(servers, signCertificate(t, servers, name, x509.ExtKeyUsageServerAuth, day), dialling)
+			config.ClientCAs = poolOf(accepted)
+			if ignoresRequest {
+				config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return dialling, nil }
+			}
+			return c.join(name, tcp.Config{TLS: config})
+		}
+		a, b := join("a", theirs, ours), join("b", ours, theirs)
+		require.NoError(t, errors.Join(call(t, a, "b"), call(t, b, "a")))
+		require.NoError(t, a.Certificate().Problem)
+	}
+}
