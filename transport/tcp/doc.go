@@ -45,7 +45,7 @@
 // A burst of calls waits while the peers read. Responses without room wait outside of the limit:
 // up to four times MaxMemory, and once more for peers with few of them. While many wait for a peer,
 // its further requests wait before their handlers start. The stop function of Serve gives these
-// responses 4 s. A large body that arrives waits up to 4 s for room. Beyond about half of MaxMemory,
+// responses 4 s. A large body that arrives waits up to 4 s for room. Beyond the share of their peer,
 // responses wait uncopied, and such a call fails if the handler uses the buffer again meanwhile.
 //
 // If nothing is read for 4 s, or if more would have to wait, calls fail with an error that names

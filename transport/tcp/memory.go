@@ -35,6 +35,7 @@ type memoryBudget struct {
 type memoryAccount struct {
 	budget *memoryBudget
 	used   atomic.Int64
+	copied atomic.Int64 // its part of memoryBudget.copied
 	member *atomic.Bool // see peer.member
 }
 
@@ -92,6 +93,24 @@ func (a *memoryAccount) reserveBeyondShare(n int) bool {
 	}
 	a.release(n)
 	return false
+}
+
+// reserveCopy counts n bytes for the copy of a response that waits behind queued bytes, if they fit.
+// Queued and copied responses share the size of the budget, and a peer may hold as much as is free.
+// Copies take no room from requests.
+func (a *memoryAccount) reserveCopy(n, queued int64) bool {
+	own := queued + a.copied.Add(n)
+	free := a.budget.limit - a.budget.responses.Load() - a.budget.copied.Add(n)
+	if own <= guaranteedMemory || own <= free+n {
+		return true
+	}
+	a.releaseCopy(n)
+	return false
+}
+
+func (a *memoryAccount) releaseCopy(n int64) {
+	a.copied.Add(-n)
+	a.budget.copied.Add(-n)
 }
 
 func (a *memoryAccount) release(n int) { a.add(-n) }

@@ -181,7 +181,7 @@ func (r *request) queueResponse(status status, response []byte) {
 	isWanted := true
 	if !queued && mayWait {
 		held.protect(s)
-		defer c.t.memory.copied.Add(-held.copied)
+		defer c.peer.memory.releaseCopy(held.copied)
 		queued, isWanted = s.waitToQueue(r, add)
 	}
 	if !queued && isWanted {
@@ -200,21 +200,19 @@ func (r *request) queueResponse(status status, response []byte) {
 // A heldResponse is the result of a handler, which may use the buffer again while the response waits.
 type heldResponse struct {
 	body   []byte
-	copied int64        // its part of memoryBudget.copied
+	copied int64        // its part of memoryAccount.copied
 	seed   maphash.Seed // zero unless body waits uncopied
 	sum    uint64
 }
 
-// protect copies the body. The copies take at most three quarters of Config.MaxMemory, and those of
-// one stream half of that. Beyond that it takes a checksum, so that a changed body is never sent.
+// protect copies the body if the peer has room for it. Otherwise it takes a checksum, so that a
+// changed body is never sent.
 func (h *heldResponse) protect(s *stream) {
-	budget := &s.conn.t.memory
 	size := int64(len(h.body))
-	if budget.copied.Add(size)+s.backlog.bytes.Load() <= budget.limit-budget.limit/4 {
+	if s.conn.peer.memory.reserveCopy(size, s.queue.reserved.Load()) {
 		h.body, h.copied = bytes.Clone(h.body), size
 		return
 	}
-	budget.copied.Add(-size)
 	h.seed = maphash.MakeSeed()
 	h.sum = maphash.Bytes(h.seed, h.body)
 }

@@ -5,7 +5,9 @@
 package tcp_test
 
 import (
+	"bytes"
 	"context"
+	"fmt"
 	"net"
 	"sync"
 	"sync/atomic"
@@ -13,7 +15,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/transport/tcp"
 )
 
 // reuseBuffer makes n calls, 0.1 ms apart, to a handler that takes some time and then responds
@@ -57,6 +62,58 @@ func TestReusedBufferGivesNoWrongResponseInALargeBurst(t *testing.T) {
 		_, wrong := reuseBuffer(t, 100, time.Second)
 		require.Zero(t, wrong)
 	})
+}
+
+// A throttledConn reads about 5 MB in a second.
+type throttledConn struct{ net.Conn }
+
+func (c throttledConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	time.Sleep(time.Duration(n>>10) * 200 * time.Microsecond)
+	return n, err
+}
+
+// Responses are copied as long as they would fit into the shares of their peers: half of MaxMemory
+// for one peer, and three quarters for three.
+func TestHandlerMayReuseItsBufferWithinTheSharesOfThePeers(t *testing.T) {
+	const size = 16 << 10
+	for peers, percent := range map[int]int{1: 50, 3: 75} {
+		inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+			node := c.start("node", 0)
+			var clients []*tcp.Transport
+			for i := range peers {
+				name, config := fmt.Sprint("client", i), burstLimits
+				config.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+					conn, err := c.network.dial(ctx, addr)
+					return throttledConn{conn}, err
+				}
+				client := c.join(name, c.network.attach(name, config))
+				require.NoError(t, call(t, node, name))
+				require.NoError(t, call(t, client, "node"))
+				clients = append(clients, client)
+			}
+			buffer := make([]byte, size)
+			node.Serve("reuse", func(_ context.Context, _ string, request []byte) ([]byte, error) {
+				time.Sleep(time.Second)
+				copy(buffer, request)
+				return buffer, nil
+			})
+			var failed atomic.Int64
+			var callers sync.WaitGroup
+			for i := range int(burstLimits.MaxMemory) / size * percent / 100 {
+				callers.Go(func() {
+					request := fmt.Append(nil, i)
+					response, err := clients[i%peers].Call(t.Context(), "node", "reuse", request)
+					if err != nil || !bytes.HasPrefix(response, request) {
+						failed.Add(1)
+					}
+				})
+				time.Sleep(100 * time.Microsecond)
+			}
+			callers.Wait()
+			assert.Zero(t, failed.Load(), "%d peers", peers)
+		})
+	}
 }
 
 // A gatedConn reads no large body until its gate is closed.
