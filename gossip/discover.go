@@ -190,7 +190,8 @@ func (c *Cluster) setRefusedSeeds(errs []error) {
 	defer c.mu.Unlock()
 	c.refusedSeeds = nil
 	for _, err := range errs {
-		if other, ok := errors.AsType[*callerror.OtherClusterError](err); ok {
+		var other *callerror.OtherClusterError
+		if errors.As(err, &other) {
 			c.refusedSeeds = append(c.refusedSeeds, other.Node)
 		}
 	}
