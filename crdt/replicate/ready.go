@@ -31,6 +31,7 @@ type readiness struct {
 
 	hasLoadedData bool // from the Storage
 	isFounder     bool // the node has made an update as the only node
+	hasRunAlone   bool // the node has had data as the only node, for at least settleTime or as a founder
 	isFirst       bool // the node was alone in Config.Peers and in its first list, and no peer has shown data
 	needsNoPeer   bool // the node is a founder or was alone with a settled list, and no peer has been ahead of it
 	hasCaughtUp   bool // with any peer
@@ -64,9 +65,10 @@ func (r *readiness) notePeerWithData(peerIsAhead bool) {
 // A node whose Config.Peers has only its own name is ready until SetPeers gives it a peer. If its
 // first list from SetPeers has peers, it waits for them, however late that list comes. If it has made
 // an update by then, it needs no answer, but still asks them all, and waits for data that one has
-// shown unless all have left the list. If the first list has no peer, the node has started the
-// cluster. It then stays ready once it has made an update, or has data after 5 seconds. It is also
-// ready again when its peers have left without showing any data.
+// shown. After such an update, or 5 seconds alone with loaded data, it is ready whenever it lists no
+// peer. If the first list has no peer, the node has started the cluster. It then stays ready once it
+// has made an update, or has data after 5 seconds. It is also ready again when its peers have left
+// without showing any data.
 //
 // All other methods also work on a node that is not ready.
 func (s *Store[S]) Ready(ctx context.Context) error {
@@ -104,7 +106,7 @@ func (s *Store[S]) isReady() bool {
 		return false
 	case s.readiness.isFinal, s.isOnlyNode():
 		return true
-	case s.readiness.isFounder && len(s.peers) == 0: // the data that a peer has shown has left with it
+	case s.readiness.hasRunAlone && len(s.peers) == 0: // the data that a peer has shown has left with it
 		return true
 	}
 	// A provisional node may be serving, so a silent peer must not stop it for long.
@@ -119,10 +121,13 @@ func (s *Store[S]) updateReadiness() {
 		r.isFounder = true
 		r.needsNoPeer = true
 	}
+	hasSettledList := r.isFounder || !time.Now().Before(r.settlesAt)
+	if hasSettledList && s.isOnlyNode() && s.hasData() {
+		r.hasRunAlone = true
+	}
 	if s.isUnconfirmed() {
 		return
 	}
-	hasSettledList := r.isFounder || !time.Now().Before(r.settlesAt)
 	if hasSettledList && s.isOnlyNode() {
 		r.needsNoPeer = true
 	}

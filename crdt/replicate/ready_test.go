@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )
 
@@ -298,4 +299,25 @@ func TestFounderIsReadyWhenADeadPeerWithAnUpdateHasLeft(t *testing.T) {
 		c.NoError(c.nodes["a"].SetPeers([]string{"a"}))
 		c.NoError(c.nodes["a"].Ready(c.within(5 * time.Minute)))
 	})
+}
+
+func TestRestartedNodeWhoseSilentPeerHasLeft(t *testing.T) {
+	for alone, wantReady := range map[time.Duration]bool{time.Second: false, time.Hour: true} {
+		runSets(t, func(c sets) {
+			c.config.Peers = []string{"a"}
+			c.disks["a"] = raft.NewMemoryStorage()
+			c.start("a")
+			c.add("a", "cart", "milk")
+			c.crash("a")
+			c.start("a")
+			c.sleep(alone)
+			c.NoError(c.Join("b").Close())
+			c.NoError(c.nodes["a"].SetPeers([]string{"a", "b"}))
+			c.sleep(time.Minute)
+			c.False(c.nodes["a"].Status().Ready)
+			c.NoError(c.nodes["a"].SetPeers([]string{"a"}))
+			c.sleep(time.Minute)
+			c.Equal(wantReady, c.nodes["a"].Status().Ready, "alone for %v", alone)
+		})
+	}
 }
