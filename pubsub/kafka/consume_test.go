@@ -350,3 +350,21 @@ func TestTheStatusCountsTheDeadLettersThatTheirTopicHas(t *testing.T) {
 		require.Zero(t, second.Status().DeadLetters)
 	})
 }
+
+// A round of all keys takes as long as two commits, and as three if the handlers wait for each.
+func TestHandlersWorkWhileACommitIsOnItsWay(t *testing.T) {
+	inCluster(t, 4, func(t *testing.T, c *cluster) {
+		const keys, rounds, handlers = 200, 20, 10
+		c.produce(numbered(0, keys*rounds, keys)...)
+		var first, last atomic.Int64
+		p := c.start(pubsub.Group{Concurrent: handlers}, func(context.Context, pubsub.Message) error {
+			first.CompareAndSwap(0, time.Now().UnixNano())
+			time.Sleep(2 * commitLinger * handlers / keys)
+			last.Store(time.Now().UnixNano())
+			return nil
+		})
+		settle()
+		require.Len(t, p.numbers(), keys*rounds)
+		require.Less(t, time.Duration(last.Load()-first.Load()), rounds*commitLinger*5/2)
+	})
+}

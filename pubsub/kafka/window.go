@@ -46,6 +46,7 @@ type window struct {
 	committedAll  time.Time // when the latest commit of all partitions was sent
 	earlyCommitAt time.Time // until then, heads get an urgent commit only if isStarved
 	isStarved     bool      // a handler is free, and no record may run
+	busyAt        time.Time // the latest exchange that has found work for all handlers
 
 	allOverdueSince time.Time // zero unless all handlers run with contexts that have ended
 

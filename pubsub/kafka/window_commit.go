@@ -21,8 +21,8 @@ type commitPart struct {
 }
 
 // isCommitUrgent reports whether anything waits for a commit. For heads, that is when a handler has
-// no work, or when half of the work is done. If that has taken less time than a commit, the other
-// half is about to be done too, and one commit serves both.
+// no work, or when half of the work is done. The halves then take turns. If the handlers
+// lack work for most of a commit, one commit for both is faster, so the next early one waits.
 func (w *window) isCommitUrgent(now time.Time) bool {
 	held := 0
 	for _, p := range w.order {
@@ -78,7 +78,9 @@ func (w *window) commitSucceeded(c commit) {
 		}
 	}
 	w.isStarved = false // the exchange checks again
-	w.earlyCommitAt = time.Now().Add(time.Since(c.sent))
+	if half := time.Since(c.sent) / 2; w.busyAt.Sub(c.sent) < half {
+		w.earlyCommitAt = time.Now().Add(half)
+	}
 	w.changed.Announce()
 	wait.Wake(w.wakeExchange)
 }

@@ -36,6 +36,9 @@ func (w *window) exchange(ctx context.Context, q *consumer.Request) (r response,
 		r.Lost = append(r.Lost, w.canceled...)
 		w.canceled = nil
 		w.isStarved = len(r.Deliveries) < q.Room
+		if !w.isStarved {
+			w.busyAt = now
+		}
 		w.state.ForgetChanges()
 		if w.isCommitUrgent(now) {
 			wait.Wake(w.wakeCommitter)
