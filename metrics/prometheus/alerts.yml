@@ -1,7 +1,8 @@
 # Alert rules for Prometheus. Add this file to rule_files.
 #
-# Each kind of problem that "parley status" shows has one rule. An alert is critical if the problem
-# is an error. One cause can fire several alerts: "parley status" on the instance puts the cause first.
+# Each kind of problem that "parley status" shows has one rule in the group "parley". An alert is
+# critical if the problem is an error. One cause can fire several alerts: "parley status" on the
+# instance puts the cause first.
 #
 # A process that is down has no metrics, so keep your own alert on up == 0.
 groups:
@@ -195,3 +196,64 @@ groups:
         annotations:
           summary: "Calls of {{ $labels.instance }} to {{ $labels.name }} fail."
           runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#calls-to-another-service-fail
+
+  # One good scrape restarts the wait of a rule above, so these rules count over a window instead.
+  # They sample it every 15 s. Three rolling restarts in half an hour fire none of them.
+  - name: parley-history
+    rules:
+      # No node was ready for two of the last five minutes. The labels job, namespace and name identify a
+      # service. If several of your clusters share them, add the label that differs to both lists. A Raft
+      # node without parley_raft_ready, as in an older release, counts as ready while it has a leader.
+      - alert: ParleyNoReadyNode
+        expr: |
+          count_over_time((
+            max by (job, namespace, name) (
+              min by (job, namespace, name, instance) ({__name__=~"parley_(raft|quorum|replicate|pbft)_ready"} or parley_raft_has_leader)
+            ) == 0
+          )[5m:15s]) >= 8
+        labels:
+          severity: critical
+        annotations:
+          summary: "No node of {{ $labels.name }} in the job {{ $labels.job }} is ready."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-member-is-unhealthy-or-not-ready
+
+      # This rule needs the process collector, which the default registry of the Go client has.
+      - alert: ParleyNodeRestarts
+        expr: |
+          changes(process_start_time_seconds[30m]) > 3
+          and on (job, instance)
+          count by (job, instance) (last_over_time({__name__=~"parley_(raft_has_leader|(quorum|replicate|pbft)_ready|gossip_members|lease_held)"}[30m]))
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has restarted {{ $value }} times in half an hour."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-member-does-not-answer
+
+      # An error has begun five times in half an hour, and has lasted three minutes in all.
+      - alert: ParleyErrorRecurs
+        expr: |
+          max without (source, severity, group) (
+            count_over_time((parley_problem{severity="error"} unless parley_problem offset 15s)[30m:15s]) >= 5
+            and
+            count_over_time(parley_problem{severity="error"}[30m:15s]) >= 12
+          )
+        labels:
+          severity: critical
+        annotations:
+          summary: "The problem {{ $labels.kind }} of {{ $labels.name }} comes and goes, as {{ $labels.instance }} sees it."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#problems-and-alerts
+
+      # A warning has begun five times in half an hour, and has lasted ten minutes in all. The kinds that
+      # are left out also come and go while members or backends are replaced, or while messages come in bursts.
+      - alert: ParleyWarningRecurs
+        expr: |
+          max without (source, severity, group) (
+            count_over_time((parley_problem{severity="warning"} unless parley_problem offset 15s)[30m:15s]) >= 5
+            and
+            count_over_time(parley_problem{severity="warning", kind!~"keys_moving|backends_unhealthy|queue_behind"}[30m:15s]) >= 40
+          )
+        labels:
+          severity: warning
+        annotations:
+          summary: "The problem {{ $labels.kind }} of {{ or $labels.member $labels.name }} comes and goes, as {{ $labels.instance }} sees it."
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#problems-and-alerts

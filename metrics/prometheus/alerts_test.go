@@ -6,6 +6,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -23,12 +24,14 @@ type rule struct {
 	Labels, Annotations map[string]string
 }
 
-func readRules(t *testing.T) []rule {
+// readRules returns the rules for the kinds of problems, and those that count over a window.
+func readRules(t *testing.T) (byKind, byHistory []rule) {
 	file, err := os.ReadFile("alerts.yml")
 	require.NoError(t, err)
 	var rules struct{ Groups []struct{ Rules []rule } }
 	require.NoError(t, yaml.Unmarshal(file, &rules))
-	return rules.Groups[0].Rules
+	require.Len(t, rules.Groups, 2)
+	return rules.Groups[0].Rules, rules.Groups[1].Rules
 }
 
 // kinds returns the kinds of problems that the expression of a rule selects.
@@ -38,7 +41,8 @@ func (r rule) kinds() []string {
 
 func TestEachKindOfProblemHasOneRuleWithItsSeverity(t *testing.T) {
 	got, want := map[string]string{}, map[string]string{}
-	for _, r := range readRules(t) {
+	byKind, _ := readRules(t)
+	for _, r := range byKind {
 		for _, kind := range r.kinds() {
 			require.NotContains(t, got, kind)
 			got[kind] = r.Labels["severity"]
@@ -51,7 +55,8 @@ func TestEachKindOfProblemHasOneRuleWithItsSeverity(t *testing.T) {
 }
 
 func TestEachRuleLinksToASectionOfARunbook(t *testing.T) {
-	for _, r := range readRules(t) {
+	byKind, byHistory := readRules(t)
+	for _, r := range slices.Concat(byKind, byHistory) {
 		link, ours := strings.CutPrefix(r.Annotations["runbook_url"], "https://github.com/parley-go/parley/blob/main/")
 		require.True(t, ours, r.Alert)
 		path, anchor, _ := strings.Cut(link, "#")
@@ -81,6 +86,19 @@ const ruleTest = `
 `
 
 func TestEachRuleFiresAndClears(t *testing.T) {
+	var tests strings.Builder
+	byKind, _ := readRules(t)
+	for _, r := range byKind {
+		wait := int(r.For / time.Minute)
+		for _, kind := range r.kinds() {
+			fmt.Fprintf(&tests, ruleTest, kind, r.Alert, wait, wait+1, wait+1, wait+3)
+		}
+	}
+	runPromtool(t, tests.String())
+}
+
+// runPromtool checks the rules, and runs tests of them.
+func runPromtool(t *testing.T, tests string) {
 	promtool, err := exec.LookPath("promtool")
 	if err != nil && os.Getenv("CI") == "" {
 		t.Skip("this test needs promtool, which Debian has in the package prometheus")
@@ -88,16 +106,9 @@ func TestEachRuleFiresAndClears(t *testing.T) {
 	require.NoError(t, err)
 	rules, err := filepath.Abs("alerts.yml")
 	require.NoError(t, err)
-	var tests strings.Builder
-	fmt.Fprintf(&tests, "rule_files: [%q]\nevaluation_interval: 1m\ntests:", rules)
-	for _, r := range readRules(t) {
-		wait := int(r.For / time.Minute)
-		for _, kind := range r.kinds() {
-			fmt.Fprintf(&tests, ruleTest, kind, r.Alert, wait, wait+1, wait+1, wait+3)
-		}
-	}
 	path := filepath.Join(t.TempDir(), "tests.yml")
-	require.NoError(t, os.WriteFile(path, []byte(tests.String()), 0o600))
+	file := fmt.Sprintf("rule_files: [%q]\nevaluation_interval: 1m\ntests:%s", rules, tests)
+	require.NoError(t, os.WriteFile(path, []byte(file), 0o600))
 	for _, args := range [][]string{{"check", "rules", rules}, {"test", "rules", path}} {
 		out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput()
 		require.NoError(t, err, "%s", out)

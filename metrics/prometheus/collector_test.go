@@ -87,6 +87,8 @@ func (l leader) Status() raft.Status {
 
 func (leader) DiskSpace() (free, total uint64, err error) { return 1 << 30, 1 << 31, nil }
 
+func (leader) CheckAvailable(context.Context) error { return nil }
+
 func (leader) Health(context.Context) (h raft.Health, _ error) {
 	h.Members = []raft.MemberHealth{{Node: "measured", Release: "v1", ClockOffset: time.Second}, {Node: "silent"}}
 	return h, nil

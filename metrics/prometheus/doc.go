@@ -20,10 +20,11 @@
 //
 // parley_problem has a series for each problem that package admin would show for the same parts, with
 // the labels "kind", "severity" and, if the problem is about one, "member". The file alerts.yml has a rule for
-// each kind, with a link to its runbook. Add it to rule_files in the configuration of Prometheus.
+// each kind, with a link to its runbook. Further rules find a service without a ready node, a process that
+// keeps restarting, and problems that come and go. Add the file to rule_files in the configuration of Prometheus.
 //
-// To find silent members and wrong clocks, each scrape calls Health on a Raft node, and on the first 16
-// groups of a host. That takes up to 3 s while a member is down. Other groups report what they know by themselves.
+// To find silent members and wrong clocks, each scrape calls Health and CheckAvailable on a Raft node, and on
+// the first 16 groups of a host. That takes up to 3 s while a member is down. Other groups report what they know by themselves.
 // The Raft group of a lease.Leases is a source of its own, so add its host too.
 //
 // A scrape asks all sources at the same time, and waits for at most 5 s. A source that takes longer or

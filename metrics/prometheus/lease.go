@@ -1,6 +1,8 @@
 package metrics
 
 import (
+	"errors"
+
 	"github.com/parley-go/parley/internal/diagnose"
 	"github.com/parley-go/parley/raft"
 )
@@ -10,7 +12,11 @@ const maxLeadingSeries = 1000
 
 func writeLeases(m sink, l leases) {
 	s := l.Stats()
-	m.problems(diagnose.Leases(s))
+	problems := diagnose.Leases(s)
+	if s.DenialReason != "" { // the status finds this out by asking for the list
+		problems = append(problems, diagnose.UnlistedLeases(errors.New(s.DenialReason)))
+	}
+	m.problems(problems)
 	m.gauge("lease_held", "Leases that this process holds.", float64(s.Held))
 	m.gauge("lease_waiting_calls", "Calls of this process that wait for a lease.", float64(s.Waiting))
 	m.counter("lease_acquired_total", "Leases that this process has got.", s.Acquired)

@@ -67,6 +67,9 @@ func writeRaft(m sink, facts diagnose.RaftFacts, s raft.Stats) {
 	m.gauge("raft_last_contact_seconds", "The time since this node has heard from a leader. It is 0 on the leader.", status.LastContact.Seconds())
 	m.flag("raft_leader", "1 if this node is the leader.", status.Role == "leader")
 	m.flag("raft_has_leader", "1 if this node knows a leader. If it is 0 on all nodes, no commands are applied.", status.Leader != "")
+	if facts.Probed {
+		m.flag("raft_ready", "1 if the node passes CheckAvailable. Only the first 16 groups of a host have this metric.", facts.ReadyErr == nil)
+	}
 	m.flag("raft_failed", "1 if the node has stopped because its storage or its state machine has failed.", status.Failure != nil)
 	m.gauge("raft_term", "The present term. It grows with each election.", float64(status.Term))
 	m.gauge("raft_last_index", "Index of the last entry in the log.", float64(status.Last))
