@@ -44,5 +44,8 @@ func hashSource(s string) string {
 }
 
 func (h *Handler) serveView(w http.ResponseWriter, r *http.Request) {
-	writeJSON(w, http.StatusOK, h.status(r.Context()).View(maxPageRows))
+	status := h.status(r.Context())
+	view := status.View(maxPageRows)
+	markSilentMembers(view.Tables, status.Problems)
+	writeJSON(w, http.StatusOK, view)
 }

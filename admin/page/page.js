@@ -82,8 +82,11 @@ function renderProblem(problem) {
         ...problem.details.map(line => element("p", {}, line)))));
 }
 
+function text(selector, s) {
+  update($(selector), [document.createTextNode(s)]);
+}
+
 function render(view) {
-  const text = (selector, s) => update($(selector), [document.createTextNode(s)]);
   document.title = [view.headline.text, view.node].filter(Boolean).join(" – ");
   text("#node", view.node || "Status");
   text("#version", view.version);
@@ -94,17 +97,21 @@ function render(view) {
   update($("#ready"), [stateOf(view.ready)]);
   update($("#can-stop"), [stateOf(view.canStop)]);
   update($("#tables"), (view.tables ?? []).map(table => renderTable(table, view.writable)));
-  $("main").hidden = false;
+  $("#overview dl").hidden = false;
 }
 
 let lastAnswer;
 
 function showConnection(live) {
   const since = lastAnswer ? ` since ${lastAnswer.toLocaleTimeString()}` : "";
-  update($("#connection"), [document.createTextNode(live ? "live" : `no answer${since}`)]);
+  text("#connection", live ? "live" : `no answer${since}`);
   $("#connection").dataset.tone = live ? "good" : "bad";
   $("main").classList.toggle("stale", !live);
-  if (!live) document.title = `No answer – ${$("#node").textContent}`;
+  $("main").hidden = false;
+  if (live) return;
+  document.title = `No answer – ${$("#node").textContent}`;
+  text("#headline", lastAnswer ? `The node has not answered${since}` : "The node does not answer");
+  $("#overview").dataset.tone = "bad";
 }
 
 async function refresh() {

@@ -39,12 +39,12 @@ func closed[C io.Closer](t *testing.T, c C) C {
 
 // A shop is a service on three nodes in this process, as its first node sees it.
 type shop struct {
-	parts     []admin.Part
-	crashLast func()
-	queue     *pubsub.Log
-	payments  *breaker.Breaker
-	search    *lb.Balancer
-	fixed     atomic.Bool // the handler of the queue accepts all messages
+	parts    []admin.Part
+	crash    []func() // of each node
+	queue    *pubsub.Log
+	payments *breaker.Breaker
+	search   *lb.Balancer
+	fixed    atomic.Bool // the handler of the queue accepts all messages
 }
 
 func startShop(t *testing.T) *shop {
@@ -57,7 +57,7 @@ func startShop(t *testing.T) *shop {
 		node := must(host.Start(raft.Config{Group: "orders", Storage: raft.NewMemoryStorage(), StateMachine: &values{m: map[string]string{}}, Voters: names}))
 		cluster := closed(t, must(gossip.Start(gossip.Config{Transport: transport, Seeds: names, Interval: 400 * time.Millisecond})))
 		require.NoError(t, shards.Add(ring.Node{Name: name, Zone: "eu-" + string(rune('a'+i)), Weight: 1 + i/2}))
-		s.crashLast = func() { _ = transport.Close() }
+		s.crash = append(s.crash, func() { _ = transport.Close() })
 		if i == 0 {
 			first = closed(t, must(lease.Start(host, lease.Config{Storage: raft.NewMemoryStorage(), Voters: names[:1]})))
 			s.parts = []admin.Part{admin.Raft("orders", node), admin.Gossip("members", cluster)}
@@ -99,7 +99,7 @@ func TestPage(t *testing.T) {
 	b.waitFor("[data-title=leases]", `daily-report\s+worker-0`)
 
 	t.Log("A node crashes, a backend and a dependency fail, and messages become dead letters.")
-	s.crashLast()
+	s.crash[2]()
 	require.NoError(t, s.search.SetHealth("10.0.4.13:9200", false))
 	for range 3 {
 		must(s.queue.Append(t.Context(), "mail", "", nil))
@@ -142,6 +142,8 @@ func TestPage(t *testing.T) {
 	server.Close()
 	b.waitFor("#connection", "^no answer since")
 	b.waitUntil(`document.querySelector("main").classList.contains("stale")`)
+	b.waitFor("#headline", "^The node has not answered since")
+	b.checkWidth(1400, "no-answer")
 
 	t.Log("A read-only node has no buttons.")
 	readOnly := httptest.NewServer(must(admin.New(admin.Config{}, s.parts...)))
@@ -165,6 +167,29 @@ func TestPage(t *testing.T) {
 	evaluate[bool](b, fmt.Sprintf(`fetch("%s/v1/queue/delete-topic", {method: "POST", mode: "no-cors", body: '{"topic":"mail"}'}).then(() => true)`, victim.URL))
 	require.Equal(t, http.StatusForbidden, <-codes)
 	require.Len(t, s.queue.Topics(), 2)
+}
+
+func TestPageOfTheLastNode(t *testing.T) {
+	s := startShop(t)
+	handler := must(admin.New(admin.Config{Node: "shop-0"}, s.parts[:2]...))
+	var answers atomic.Bool
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/" && !answers.Load() {
+			http.Error(w, "no answer", http.StatusBadGateway)
+			return
+		}
+		handler.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	b := openBrowser(t, server.URL)
+	b.waitFor("main", `^The node does not answer\s*$`)
+	answers.Store(true)
+	b.waitFor("main", `(?s)^No problems.*Ready for requests\s*yes.*3 of 3 members`)
+
+	s.crash[1]()
+	s.crash[2]()
+	b.waitFor("[data-title=members]", `(?s)2 silent members.*shop-0\s+alive.*shop-1\s+does not answer.*shop-2\s+does not answer`)
+	b.checkWidth(1400, "last-node")
 }
 
 // A browser is a tab of a headless Chromium.
