@@ -101,6 +101,12 @@ func (r *replica) replaceSlowLeader(now time.Duration) bool {
 	return true
 }
 
+// warnOfLostEntries is core.Config.OnLostEntries. The caller holds mu.
+func (r *replica) warnOfLostEntries(follower string, acknowledged uint64) {
+	r.log.add(slog.LevelWarn, "a follower has lost entries that it had saved, and gets them again; check its disk",
+		slog.String("follower", follower), slog.Uint64("acknowledged", acknowledged))
+}
+
 // checkProgress gives the watchdog a sample. A leader that is stalled begins to hand over. The
 // caller holds mu.
 func (r *replica) checkProgress(now time.Duration) {

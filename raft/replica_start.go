@@ -68,7 +68,7 @@ func newReplica(host *Host, config Config) (*replica, error) {
 			return nil, fmt.Errorf("raft: restoring the snapshot at index %d: %w", state.Snapshot.Index, err)
 		}
 	}
-	if r.core, err = core.New(config.coreConfig(disk), state, host.now()); err != nil {
+	if r.core, err = r.newCore(disk, state); err != nil {
 		return nil, err
 	}
 	if err := durable.checkLog(r.core.LastIndex()); err != nil { // the core may have dropped entries
@@ -81,7 +81,7 @@ func newReplica(host *Host, config Config) (*replica, error) {
 		if state.Snapshot, err = r.finishRecovery(e); err != nil {
 			return nil, fmt.Errorf("raft: first start after Recover: %w", err)
 		}
-		if r.core, err = core.New(config.coreConfig(disk), state, host.now()); err != nil {
+		if r.core, err = r.newCore(disk, state); err != nil {
 			return nil, err
 		}
 	}
@@ -94,6 +94,13 @@ func newReplica(host *Host, config Config) (*replica, error) {
 		r.log.add(slog.LevelInfo, "not a member of any group yet, waiting for Reconfigure")
 	}
 	return r, nil
+}
+
+// newCore returns a core that continues from a saved state.
+func (r *replica) newCore(disk uint64, state State) (*core.Core, error) {
+	config := r.config.coreConfig(disk)
+	config.OnLostEntries = r.warnOfLostEntries
+	return core.New(config, state, r.host.now())
 }
 
 // isEmpty reports whether nothing was ever saved.

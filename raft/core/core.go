@@ -63,6 +63,10 @@ type Config struct {
 	// reason, a node with an empty log neither campaigns nor votes for another empty node. It still
 	// follows a leader. The function must not block.
 	NewGroupObstacle func() string
+	// OnLostEntries, if set, is called on a leader when a follower lacks entries although it has
+	// acknowledged the log up to an index. So its disk has lost saved data. The leader sends the
+	// entries again. The function must not block or call the Core.
+	OnLostEntries func(follower string, acknowledged uint64)
 }
 
 // A Core is one node of the protocol. The package documentation shows how to use it. It

@@ -179,6 +179,15 @@ var plantedBugs = []mutant.Bug{
 		New: "	c.OfferedSnapshot = SnapshotInfo{}\n",
 	},
 
+	{ // a follower that has lost an acknowledged entry never gets it again
+		Name: "match index never decreases", Seeds: 100, File: "replication.go",
+		Old: "	p.matchIndex = 0\n", New: "",
+	},
+	{ // a late reject counts as the loss of an entry
+		Name: "late reject lowers the match index", Seeds: 100, File: "replication.go",
+		Old: "		p.matchRound = c.leaderState.round\n", New: "",
+	},
+
 	// Membership.
 	{ // a new leader changes the membership before it has committed an entry
 		Name: "change before the first commit", Seeds: 1000, File: "reconfigure.go",

@@ -59,7 +59,7 @@ type peer struct {
 	heartbeatNextIndex  uint64 // nextIndex at that time
 	probeRound          uint64 // the latest round when the probe was sent
 	confirmedRound      uint64 // the highest round in any reply
-	matchReplyRound     uint64 // the highest round in a reply that confirmed matchIndex
+	matchRound          uint64 // the latest round when matchIndex increased
 	ignoreRejectsBefore uint64 // ignore rejected appends of earlier rounds; see handleReject
 
 	inflight inflightWindow

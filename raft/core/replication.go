@@ -71,7 +71,7 @@ func (c *Core) handleFollowerReply(p *peer, m *Message) {
 	case m.Reject:
 		c.handleReject(p, m)
 	case m.Index <= c.log.last():
-		c.recordMatch(p, m.Index, m.Round)
+		c.recordMatch(p, m.Index)
 	}
 }
 
@@ -102,7 +102,7 @@ func (c *Core) handleHeartbeatReply(p *peer, m *Message) {
 		p.probeSent = false
 	}
 	if m.Hint > p.matchIndex && m.Hint <= c.log.last() {
-		c.recordMatch(p, m.Hint, m.Round) // the reply to an append was lost
+		c.recordMatch(p, m.Hint) // the reply to an append was lost
 		if c.role != Leader {
 			return
 		}
@@ -122,8 +122,7 @@ func (c *Core) handleHeartbeatReply(p *peer, m *Message) {
 }
 
 // recordMatch records that a follower has saved the log up to an index.
-func (c *Core) recordMatch(p *peer, index, round uint64) {
-	p.matchReplyRound = max(p.matchReplyRound, round)
+func (c *Core) recordMatch(p *peer, index uint64) {
 	increased := index > p.matchIndex
 	p.matchIndex = max(p.matchIndex, index)
 	p.nextIndex = max(p.nextIndex, p.matchIndex+1)
@@ -132,6 +131,7 @@ func (c *Core) recordMatch(p *peer, index, round uint64) {
 		p.state, p.probeSent = Replicating, false
 	}
 	if increased {
+		p.matchRound = c.leaderState.round
 		c.maybeCommit()
 	}
 	if c.role != Leader {
@@ -146,8 +146,10 @@ func (c *Core) recordMatch(p *peer, index, round uint64) {
 // one round trip for each term in which the logs differ (section 3.5).
 func (c *Core) handleReject(p *peer, m *Message) {
 	switch {
-	case m.Index <= p.matchIndex && m.Round <= p.matchReplyRound:
-		return // an old reply: the follower has acknowledged this entry since
+	case m.Index <= p.matchIndex && m.Round <= p.matchRound:
+		return // the follower may have acknowledged this entry after this reply
+	case m.Index <= p.matchIndex:
+		c.forgetMatch(p) // the rejected message was sent after the acknowledgement had arrived
 	case p.state == Probing && m.Index != p.nextIndex-1, p.state == NeedsSnapshot:
 		return // the reply to an earlier probe
 	case p.state == Replicating && m.Round < p.ignoreRejectsBefore:
@@ -159,6 +161,16 @@ func (c *Core) handleReject(p *peer, m *Message) {
 	p.startProbing(c.leaderState.round)
 	p.nextIndex = max(p.matchIndex, c.log.findConflictByTerm(min(m.Hint, m.Index-min(m.Index, 1)), m.LogTerm)) + 1
 	c.sendAppend(p, true)
+}
+
+// forgetMatch handles a follower that has lost acknowledged entries. The leader then knows as
+// little about its log as a new leader does, because entries that the lost ones had replaced may
+// be back. The commit index stays.
+func (c *Core) forgetMatch(p *peer) {
+	if c.config.OnLostEntries != nil {
+		c.config.OnLostEntries(p.name, p.matchIndex)
+	}
+	p.matchIndex = 0
 }
 
 // handleHeartbeat handles a heartbeat on a follower.

@@ -424,6 +424,14 @@ func (w *simWorld) lookForFigure8(n *simNode) {
 	}
 }
 
+// checkLostEntries checks that a leader blames only a disk that has lost an entry.
+func (w *simWorld) checkLostEntries(follower string, acknowledged uint64) {
+	if !w.byName(follower).lostEntry {
+		w.fail("late rejects are not taken for lost entries", "%s has all entries up to %d", follower, acknowledged)
+	}
+	w.coverage.lostEntries++
+}
+
 // checkApplied checks that a node applies the committed entry.
 func (w *simWorld) checkApplied(n *simNode, e *Entry) {
 	want := w.history.entries[n.applied]

@@ -537,18 +537,42 @@ func (w *simWorld) recover() {
 		l = w.leader()
 		return l != nil && l.core.Membership().IsVoter(l.name) && !l.core.MembershipChanging() && l.core.commitIndex >= l.core.leaderState.termStart && l.propose(3) == nil
 	})
-	w.waitFor("the members have the same log", func() bool {
-		l = w.leader()
-		return l != nil && l.core.commitIndex == l.core.LastIndex() && !slices.ContainsFunc(w.nodes, func(n *simNode) bool {
-			return l.core.Membership().Contains(n.name) && (n.applied != l.applied || !slices.Equal(n.terms, l.terms) || n.disk().last() != l.core.LastIndex())
-		})
-	})
+	w.waitFor("the members have the same log", w.haveSameLog)
+	w.testLostEntry()
 	for _, p := range w.history.acknowledged {
 		if w.history.entries[p.index-1].id != p.id {
 			w.fail("acknowledged entries are not lost", "%d", p.index)
 		}
 	}
-	w.checkStability(l)
+	w.checkStability(w.leader())
+}
+
+// haveSameLog reports whether all members have saved and applied the whole log of a leader.
+func (w *simWorld) haveSameLog() bool {
+	l := w.leader()
+	return l != nil && l.core.commitIndex == l.core.LastIndex() && !slices.ContainsFunc(w.nodes, func(n *simNode) bool {
+		return l.core.Membership().Contains(n.name) && (n.applied != l.applied || !slices.Equal(n.terms, l.terms) || n.disk().last() != l.core.LastIndex())
+	})
+}
+
+// testLostEntry restarts a follower without its last command, as after a disk has reported a sync
+// too early. The group survives that, because all other members have the command.
+func (w *simWorld) testLostEntry() {
+	l, n := w.leader(), w.anyNode()
+	d := n.disk()
+	if n == l || !l.core.Membership().Contains(n.name) || d.last() <= d.snap.Index || d.entries[len(d.entries)-1].Kind != EntryCommand {
+		return
+	}
+	n.crash()
+	w.logf("%s loses entry %d", n.name, d.last())
+	d.entries = d.entries[:len(d.entries)-1]
+	d.hard.Commit = min(d.hard.Commit, d.last())
+	n.lostEntry = true
+	n.restart()
+	if w.chance(0.5) {
+		_ = l.propose(1)
+	}
+	w.waitFor("a follower gets its lost entry again", w.haveSameLog)
 }
 
 // checkStability checks that the leader stays the leader although one voter is

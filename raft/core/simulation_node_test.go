@@ -15,6 +15,7 @@ type simNode struct {
 	clockStart   time.Duration // of its clock
 	diskSlowdown time.Duration // factor
 	diskBroken   bool          // the next save will fail
+	lostEntry    bool          // see testLostEntry
 	starts       uint64
 	up           bool
 	paused       bool
@@ -76,6 +77,7 @@ func (n *simNode) start() {
 	n.clockStart = time.Duration(n.w.rng.Int64N(int64(time.Hour)))
 	config := n.config
 	config.Seed, config.Disk = n.w.plan.seed<<8+n.starts, n.disk().id
+	config.OnLostEntries = n.w.checkLostEntries
 	c, err := New(config, n.disk().state(), n.now())
 	if err != nil {
 		n.w.fail("nodes can restart", "%s: %v", n.name, err)
