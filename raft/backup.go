@@ -17,7 +17,12 @@ import (
 // The errors are ErrNoSnapshot if the node has not applied any entry yet, that of the
 // Storage or the StateMachine, ErrClosed, ErrFailed, and that of ctx. If ctx ends, the
 // snapshot may still be taken.
-func (n *Node) Snapshot(ctx context.Context) error { return n.local.snapshotNow(ctx) }
+func (n *Node) Snapshot(ctx context.Context) error {
+	if ctx.Err() == nil && n.local.hasOnlyBackup() {
+		return nil // a new snapshot of the same state could have other bytes, and count as another backup
+	}
+	return n.local.snapshotNow(ctx)
+}
 
 // Backup takes a snapshot and writes it to w. It contains everything that this node has
 // applied when Backup is called. To include everything that was acknowledged by any node,
@@ -36,7 +41,8 @@ func (n *Node) Backup(ctx context.Context, w io.Writer) error {
 // Restore writes a backup into an empty storage, like a first Start with Config.Backup. It needs
 // no state machine. id has the Group and the Node that will use the storage; its Disk is ignored.
 // Restore the same backup with the same membership for all members. Then close the storage, and
-// start the nodes as usual.
+// start the nodes as usual. Nodes whose backups have the same index and term but other bytes refuse
+// each other, even if their states are equal.
 //
 // The errors are ErrMembership, ErrInvalid if the storage is not empty, and those of the backup
 // and the storage. After an error, call Restore again.
@@ -82,4 +88,17 @@ func (c *Config) restoreBackup() (info SnapshotInfo, err error) {
 		return info, err
 	}
 	return info, w.Commit()
+}
+
+// isBackup reports whether a snapshot is one that restoreBackup has saved, on this node or another.
+func isBackup(info SnapshotInfo) bool { return info.Index >= skippedIndexes && info.Registry.Group == 0 }
+
+// snapshotChecksum returns the checksum of the newest snapshot.
+func snapshotChecksum(storage Storage) (uint64, error) {
+	saved, err := storage.OpenSnapshot()
+	if err != nil {
+		return 0, err
+	}
+	defer saved.Close()
+	return snapshot.Checksum(saved, saved.Size())
 }

@@ -100,7 +100,21 @@ func newReplica(host *Host, config Config) (*replica, error) {
 func (r *replica) newCore(disk uint64, state State) (*core.Core, error) {
 	config := r.config.coreConfig(disk)
 	config.OnLostEntries = r.warnOfLostEntries
+	if isBackup(state.Snapshot) {
+		checksum, err := snapshotChecksum(r.config.Storage)
+		if err != nil { // a DurableStateMachine can start without the end of the snapshot
+			r.log.add(slog.LevelWarn, "the restored backup cannot be compared with those of other nodes", slog.Any("error", err))
+		}
+		config.BackupChecksum = checksum
+	}
 	return core.New(config, state, r.host.now())
+}
+
+// hasOnlyBackup reports whether the node runs, and has committed nothing after its backup.
+func (r *replica) hasOnlyBackup() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.checkRunning() == nil && isBackup(r.core.SnapshotInfo(r.core.CommitIndex()))
 }
 
 // isEmpty reports whether nothing was ever saved.

@@ -4,6 +4,40 @@ package core
 // join a group that was started from the same backup. Other groups use the same indexes for
 // other entries, so the node would miss commands and still seem to be up to date.
 
+// A backupID identifies the backup from which a group was started. An equal index and term do not
+// prove an equal state, because backups can come from different logs.
+type backupID struct {
+	index    uint64
+	checksum uint64 // 0 if it is unknown
+}
+
+// checksumAt returns the checksum of the backup if the backup ends at an index, and 0 otherwise.
+func (b backupID) checksumAt(index uint64) uint64 {
+	if index != b.index {
+		return 0
+	}
+	return b.checksum
+}
+
+// isOtherBackup reports whether the backup of this node ends at the Index and LogTerm of a message,
+// but has another checksum. Older releases send no checksum, and are accepted.
+func (c *Core) isOtherBackup(m *Message, checksum uint64) bool {
+	own := c.backup.checksumAt(m.Index)
+	if own == 0 || checksum == 0 || own == checksum || !c.hasOnlyBackup() {
+		return false
+	}
+	term, known := c.log.term(m.Index)
+	return known && term == m.LogTerm
+}
+
+// learnBackup takes the checksum from an append that this node has accepted. So a node that has
+// copied the backup from a leader can send the checksum when it is the leader itself.
+func (c *Core) learnBackup(m *Message) {
+	if m.Hint != 0 {
+		c.backup = backupID{m.Index, m.Hint}
+	}
+}
+
 // hasOnlyBackup reports whether this node was started from a backup, and has committed nothing
 // since.
 func (c *Core) hasOnlyBackup() bool {
@@ -19,6 +53,9 @@ func (c *Core) contradictsBackup(m *Message) bool {
 	}
 	if m.Index != c.log.baseIndex {
 		return m.Index < c.log.baseIndex
+	}
+	if m.Kind == MsgAppend && c.isOtherBackup(m, m.Hint) {
+		return true
 	}
 	term, _ := c.log.term(m.Index)
 	return m.LogTerm != term || len(m.Entries) > 0 && m.Entries[0].Kind != EntryDisks

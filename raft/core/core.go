@@ -29,8 +29,8 @@ func (r Role) String() string {
 	return [...]string{"follower", "pre-candidate", "candidate", "leader"}[r]
 }
 
-// A Config is the configuration of a Core. All fields except Voters, Learners, Seed and
-// Lease are required.
+// A Config is the configuration of a Core. All fields are required, except for Voters, Learners,
+// Seed, Lease and those after Lease.
 type Config struct {
 	// ID is the name of this node.
 	ID string
@@ -63,6 +63,10 @@ type Config struct {
 	// reason, a node with an empty log neither campaigns nor votes for another empty node. It still
 	// follows a leader. The function must not block.
 	NewGroupObstacle func() string
+	// BackupChecksum identifies the contents of State.Snapshot if that is a backup, from which the
+	// group was started. It is 0 otherwise. Nodes whose backups differ only in their checksums
+	// refuse each other.
+	BackupChecksum uint64
 	// OnLostEntries, if set, is called on a leader when a follower lacks entries although it has
 	// acknowledged the log up to an index. So its disk has lost saved data. The leader sends the
 	// entries again. The function must not block or call the Core.
@@ -119,6 +123,7 @@ type Core struct {
 	registered bool   // of a leader: its own disk counts
 	otherGroup uint64 // the id of a group that does not continue the backup of this node
 
+	backup          backupID
 	otherGroupNodes map[string]time.Duration // when each record expires; see NodesOfOtherGroups
 
 	config             Config
@@ -153,6 +158,7 @@ func New(config Config, state State, now time.Duration) (*Core, error) {
 	c.disk.latestHard = state.Hard
 	c.disk.hard = state.Hard
 	c.snapshot = state.Snapshot
+	c.backup = backupID{state.Snapshot.Index, config.BackupChecksum}
 	if err := c.loadLog(state); err != nil {
 		return nil, err
 	}
@@ -269,6 +275,9 @@ func (c *Core) handleMessage(m *Message) {
 		return
 	case m.Kind == MsgOtherGroup:
 		c.handleOtherGroup(m)
+		return
+	case m.Kind == MsgPreVote && c.isOtherBackup(m, m.Round):
+		c.send(Message{Kind: MsgOtherGroup, To: m.From, Hint: c.backup.checksum})
 		return
 	case c.contradictsBackup(m):
 		c.refuseGroupOf(m)

@@ -86,6 +86,7 @@ func (c *Core) requestVotes(kind MessageKind, term uint64, force bool) {
 		m := Message{Kind: kind, To: p.name, Term: term, Index: c.log.last(), LogTerm: c.log.lastTerm(), Force: force}
 		if kind == MsgPreVote {
 			m.Hint = c.firstVotersHash()
+			m.Round = c.backup.checksumAt(m.Index)
 			if c.group == 0 && c.hasLogWithoutRegistry() {
 				m.Hint = adoptedMark
 			}

@@ -9,7 +9,8 @@ type MessageKind uint8
 // change.
 const (
 	// MsgAppend is the AppendEntries request of a leader (section 3.5). The entries
-	// follow the entry at Index, which has the term LogTerm.
+	// follow the entry at Index, which has the term LogTerm. If the group was started from
+	// a backup that ends there, Hint is its checksum, or 0 if the sender does not know it.
 	MsgAppend MessageKind = 1
 	// MsgAppendReply says that the log is saved and equal to that of the leader up to
 	// Index. If Reject is set, the entry at Index is missing or has another term. Hint
@@ -25,7 +26,7 @@ const (
 	// MsgPreVote asks whether the receiver would vote for the sender in Term (section
 	// 9.6). The log of the sender ends at Index with the term LogTerm. If the log is
 	// empty, Hint is a hash of the voters with which the sender was started. If the log has
-	// no registry, Hint is 0xad09.
+	// no registry, Hint is 0xad09. If the sender has only a backup, Round is its checksum.
 	MsgPreVote MessageKind = 5
 	// MsgPreVoteReply has the Term of the request or, if Reject is set, the term of its
 	// sender. Commit is the commit index of its sender, also in a MsgVoteReply.
@@ -44,7 +45,8 @@ const (
 	MsgSnapshot MessageKind = 10
 	// MsgOtherGroup tells a leader or a pre-candidate that the sender belongs to another group.
 	// Group is the id of that group if it is committed. If Reject is set, the message answers
-	// a MsgOtherGroup.
+	// a MsgOtherGroup. If a pre-vote request has the checksum of another backup, Hint is the
+	// checksum of the sender's backup.
 	MsgOtherGroup MessageKind = 11
 )
 

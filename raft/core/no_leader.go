@@ -24,7 +24,7 @@ func (c *Core) NoLeaderReason() string { return c.noLeader.reason }
 
 // missingVoters are the voters that do not count, by cause.
 type missingVoters struct {
-	silent, newDisk, otherGroup []string
+	silent, newDisk, otherGroup, otherBackup []string
 
 	groupExists bool // the group has had a leader
 	emptyLogs   int  // other voters with an empty log; counted only if this node has one, too
@@ -37,6 +37,8 @@ func (c *Core) diagnoseNoLeader() noLeaderReport {
 		refusedWithData := p.vote == voteRefused && p.hasCommittedEntries
 		switch {
 		case !c.Membership().IsVoter(p.name):
+		case p.otherGroup && p.otherBackup:
+			m.otherBackup = append(m.otherBackup, p.name)
 		case p.otherGroup:
 			m.otherGroup = append(m.otherGroup, p.name)
 		case p.vote == voteUnknown:
@@ -67,6 +69,7 @@ func (c *Core) reportMissing(m missingVoters) (r noLeaderReport) {
 	}
 	add("voters do not answer", m.silent)
 	add("voters have new disks, which do not count yet", m.newDisk)
+	add("voters were started from another backup, which has the same index but other contents", m.otherBackup)
 	add(fmt.Sprintf("voters belong to another group than %q", c.Membership().Voters), m.otherGroup)
 	if len(reasons) == 0 {
 		return r
@@ -84,6 +87,8 @@ func (c *Core) advice(m missingVoters, missing []string) string {
 	n := len(c.Membership().Voters)
 	majorityIsNew := len(m.newDisk)+m.emptyLogs > n/2
 	switch {
+	case len(m.otherBackup) > 0:
+		return "choose one backup, and start the nodes that have another one with empty storages and that file"
 	case c.hasOnlyBackup() && len(m.otherGroup) > 0:
 		return "this node was started from a backup that they do not continue, so restore them from it, too, " +
 			"or start this node with an empty storage and without the backup"

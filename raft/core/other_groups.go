@@ -36,7 +36,7 @@ func (c *Core) refuseOtherGroup(m *Message) {
 // committed. So this node answers the refusal, and the node that has refused keeps a record, too.
 func (c *Core) handleOtherGroup(m *Message) {
 	if p := c.peer(m.From); p != nil {
-		p.otherGroup = true
+		p.otherGroup, p.otherBackup = true, m.Hint != 0
 	}
 	own := c.committedGroup()
 	if own == 0 || m.Group == 0 || m.Group == own {

@@ -42,6 +42,7 @@ type peer struct {
 
 	registered          bool // the disk counts; see disks.go
 	otherGroup          bool // see OtherGroup
+	otherBackup         bool // why otherGroup is set: the backup of the peer has another checksum
 	hasCommittedEntries bool // the peer had committed entries when it refused its vote
 	state               PeerState
 	probeSent           bool // and not answered yet

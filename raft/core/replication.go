@@ -37,7 +37,7 @@ func (c *Core) sendAppend(p *peer, always bool) {
 		always = false
 		c.send(Message{
 			Kind: MsgAppend, To: p.name, Term: c.term, Index: p.nextIndex - 1, LogTerm: term,
-			Commit: c.commitIndex, Round: c.leaderState.round, Entries: entries,
+			Hint: c.backup.checksumAt(p.nextIndex - 1), Commit: c.commitIndex, Round: c.leaderState.round, Entries: entries,
 		})
 		p.sentCommit = min(c.commitIndex, p.nextIndex-1+uint64(len(entries)))
 		if p.state == Probing {
@@ -215,6 +215,7 @@ func (c *Core) handleAppend(m *Message) {
 	if !c.mergeEntries(entries) {
 		return
 	}
+	c.learnBackup(m)
 	c.leaderMatchIndex = max(c.leaderMatchIndex, prev+uint64(len(entries)))
 	c.advanceCommit(m.Commit)
 	c.ackPending = c.disk.lastDurable < c.leaderMatchIndex

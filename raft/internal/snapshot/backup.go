@@ -67,3 +67,13 @@ func CopyBackup(w io.Writer, r io.Reader, size uint64) error {
 	}
 	return nil
 }
+
+// Checksum returns a number that identifies the contents of a snapshot: their CRC-32C and the lower
+// half of their size. It reads only the end of the contents.
+func Checksum(r io.ReaderAt, size int64) (uint64, error) {
+	var checksum [checksumSize]byte
+	if _, err := io.ReadFull(io.NewSectionReader(r, size-checksumSize, checksumSize), checksum[:]); err != nil {
+		return 0, err
+	}
+	return uint64(size)<<32 | uint64(binary.LittleEndian.Uint32(checksum[:])), nil
+}
