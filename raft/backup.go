@@ -91,7 +91,9 @@ func (c *Config) restoreBackup() (info SnapshotInfo, err error) {
 }
 
 // isBackup reports whether a snapshot is one that restoreBackup has saved, on this node or another.
-func isBackup(info SnapshotInfo) bool { return info.Index >= skippedIndexes && info.Registry.Group == 0 }
+func isBackup(info SnapshotInfo) bool {
+	return info.Index >= skippedIndexes && info.Registry.Group == 0
+}
 
 // snapshotChecksum returns the checksum of the newest snapshot.
 func snapshotChecksum(storage Storage) (uint64, error) {

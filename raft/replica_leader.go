@@ -101,6 +101,32 @@ func (r *replica) replaceSlowLeader(now time.Duration) bool {
 	return true
 }
 
+// leaderGroup returns core.Core.LeaderGroup.
+func (r *replica) leaderGroup() uint64 {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.core.LeaderGroup()
+}
+
+var errLeaderOfOtherGroup = fmt.Errorf("%w: the node leads another group of the same name", peer.ErrLeaderChanged)
+
+// checkLeaderOf returns an error unless this node leads the group with an id. A caller of another
+// group also gets a message, so that both cores record the conflict.
+func (r *replica) checkLeaderOf(group uint64, caller string) error {
+	now := r.lock()
+	isLeader := r.core.Role() == core.Leader
+	if isLeader && r.core.LeaderGroup() == group {
+		r.mu.Unlock()
+		return nil
+	}
+	defer r.flushAndUnlock(now, nil)
+	if !isLeader {
+		return peer.ErrLeaderChanged
+	}
+	r.core.Messages = append(r.core.Messages, core.Message{Kind: core.MsgOtherGroup, To: caller, Group: r.groupID()})
+	return errLeaderOfOtherGroup
+}
+
 // warnOfLostEntries is core.Config.OnLostEntries. The caller holds mu.
 func (r *replica) warnOfLostEntries(follower string, acknowledged uint64) {
 	r.log.add(slog.LevelWarn, "a follower has lost entries that it had saved, and gets them again; check its disk",

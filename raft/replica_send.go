@@ -28,6 +28,7 @@ func (r *replica) send(out *outbox) {
 	buffer := encodeBuffers.Get().(*encodeBuffer)
 	defer encodeBuffers.Put(buffer)
 	messages := r.core.Messages
+	announceGroupCheck(messages)
 	var encoded []core.Message // the contents of buffer
 	for i := 0; i < len(messages); {
 		m := &messages[i]
@@ -52,6 +53,17 @@ func (r *replica) send(out *outbox) {
 	r.core.Messages = messages[:0]
 	if cap(buffer.body) > 2*maxBody {
 		buffer.body = nil
+	}
+}
+
+// announceGroupCheck tells followers that this leader accepts peer.Request.GroupID: see
+// core.Core.LeaderGroup. Older releases ignore the flag.
+func announceGroupCheck(messages []core.Message) {
+	for i := range messages {
+		m := &messages[i]
+		if m.Kind == core.MsgAppend || m.Kind == core.MsgHeartbeat || m.Kind == core.MsgSnapshot || m.Kind == core.MsgTimeoutNow {
+			m.Force = true
+		}
 	}
 }
 

@@ -124,6 +124,7 @@ type Core struct {
 	otherGroup uint64 // the id of a group that does not continue the backup of this node
 
 	backup          backupID
+	leaderGroup     uint64                   // see LeaderGroup
 	otherGroupNodes map[string]time.Duration // when each record expires; see NodesOfOtherGroups
 
 	config             Config
@@ -302,6 +303,9 @@ func (c *Core) handleMessage(m *Message) {
 	case MsgAppend, MsgHeartbeat, MsgSnapshot, MsgTimeoutNow:
 		if c.role == Leader {
 			return // a term has one leader, so the sender is not a node of this group
+		}
+		if m.From != c.leader || m.Group != c.group {
+			c.recordLeaderGroup(m)
 		}
 		c.setLeader(m.From, m.Group)
 		if m.Group != c.group && m.Group != 0 && c.group != 0 {

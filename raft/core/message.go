@@ -87,7 +87,8 @@ type Message struct {
 	Round   uint64 // the latest heartbeat round of the leader; replies repeat it (section 6.4)
 	Reject  bool
 	// Force is set in vote requests of a node that got MsgTimeoutNow. Nodes vote for it
-	// although they have heard from their leader recently (section 4.2.3).
+	// although they have heard from their leader recently (section 4.2.3). For the messages
+	// of a leader, see Core.LeaderGroup.
 	Force   bool
 	Entries []Entry
 

@@ -60,3 +60,22 @@ func (c *Core) recordOtherGroup(name string) {
 		c.otherGroupNodes[name] = c.now + otherGroupTimeout*c.config.Election
 	}
 }
+
+// LeaderGroup returns the id of the group of the latest leader, whether the id is committed or not.
+// A driver that forwards requests sends it along, because a node of another group may have taken the
+// name of the leader. On a follower it is 0 unless the driver of the leader sets Message.Force in
+// all messages of the leader, to say that it checks the id.
+func (c *Core) LeaderGroup() uint64 {
+	if c.role == Leader {
+		return c.group
+	}
+	return c.leaderGroup
+}
+
+// recordLeaderGroup updates LeaderGroup from a message of the leader.
+func (c *Core) recordLeaderGroup(m *Message) {
+	c.leaderGroup = 0
+	if m.Force {
+		c.leaderGroup = m.Group
+	}
+}

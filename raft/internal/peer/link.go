@@ -20,6 +20,7 @@ var ErrLeaderReplaced = errors.New("raft: the leader was replaced and has not an
 type Link struct {
 	Target
 	Term        uint64
+	GroupID     uint64 // for proposals and reads; set it before the first request
 	requests    *Requester
 	waitForNext func(context.Context) error // returns nil when a later leader is known
 
@@ -55,7 +56,7 @@ func (l *Link) Propose(ctx context.Context, p Proposal) ([]byte, error) {
 	if p.Kind == core.EntrySession {
 		giveUp = l.replaced
 	}
-	q := Request{Op: OpPropose, Kind: p.Kind, Term: l.Term, Incarnation: r.Incarnation, Seq: r.lastRequest.Add(1), Data: p.Data}
+	q := Request{Op: OpPropose, GroupID: l.GroupID, Kind: p.Kind, Term: l.Term, Incarnation: r.Incarnation, Seq: r.lastRequest.Add(1), Data: p.Data}
 	result, err := l.call(ctx, &q, longerTimeout(l.Timeout, p.Timeouts), giveUp)
 	if err == nil || errors.Is(err, ErrDropped) || errors.Is(err, ErrSessionExpired) || errors.Is(err, ErrUncertain) {
 		return result, err
@@ -69,7 +70,7 @@ func (l *Link) Propose(ctx context.Context, p Proposal) ([]byte, error) {
 func (l *Link) ReadIndex(ctx context.Context, timeouts int, learnCommit func(term, commit uint64)) (index, term uint64, err error) {
 	return l.reads.readIndex(ctx, timeouts, func(timeouts int) (uint64, uint64, error) {
 		// The first timeout is short, because it does no harm to ask again.
-		response, err := l.call(ctx, &Request{Op: OpRead}, longerTimeout(l.Election(), timeouts), l.replaced)
+		response, err := l.call(ctx, &Request{Op: OpRead, GroupID: l.GroupID}, longerTimeout(l.Election(), timeouts), l.replaced)
 		if err != nil {
 			return 0, 0, err
 		}
@@ -130,6 +131,9 @@ func (l *Link) call(ctx context.Context, q *Request, timeout time.Duration, give
 	}
 	if errors.Is(err, ErrLeaderReplaced) {
 		return nil, ErrLeaderReplaced // without context.Canceled
+	}
+	if q.GroupID != 0 && isUncheckedRefusal(err) {
+		return nil, fmt.Errorf("%w: %s was restarted with an older release", ErrLeaderChanged, l.Node)
 	}
 	return response, err
 }

@@ -22,6 +22,9 @@ const (
 	OpReport      op = 8 // nothing; a Report
 
 	lastOp = OpReport
+
+	// withGroupID is added to the op of a request whose GroupID follows the op.
+	withGroupID op = 1 << 7
 )
 
 // A Request is sent from one node of a group to another with Transport.Call.
@@ -30,6 +33,10 @@ type Request struct {
 	Group []byte
 	Data  []byte // not for OpSnapshot
 	Term  uint64 // OpPropose: the term of the leader; OpSnapshot: of the snapshot
+
+	// GroupID, unless it is 0, is the id of the group that the receiver must lead. Older releases
+	// refuse such a request, so it is only for a leader that has announced the check.
+	GroupID uint64
 
 	// Only for OpPropose.
 	Kind        core.EntryKind
@@ -43,7 +50,15 @@ type Request struct {
 
 // fields lists what follows Version and comes before Data.
 func (q *Request) fields(c *codec.Codec) {
-	codec.Byte(c, &q.Op)
+	first := q.Op
+	if q.GroupID != 0 {
+		first |= withGroupID
+	}
+	codec.Byte(c, &first)
+	q.Op = first &^ withGroupID
+	if first&withGroupID != 0 {
+		codec.Fixed(c, &q.GroupID)
+	}
 	codec.Bytes(c, &q.Group)
 	c.Require(len(q.Group) <= MaxGroup)
 	switch q.Op {

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"testing"
@@ -16,6 +17,7 @@ var everyRequest = []Request{
 	{Op: OpPropose, Group: []byte("g"), Kind: core.EntryCommand, Term: 7, Incarnation: 5, Seq: 900, Data: []byte("x")},
 	{Op: OpPropose, Kind: core.EntrySession, Data: []byte{}},
 	{Op: OpRead, Group: []byte("g"), Data: []byte{}},
+	{Op: OpRead, Group: []byte("g"), GroupID: 9, Data: []byte{}},
 	{Op: OpTransfer, Group: []byte("g"), Data: []byte("node")},
 	{Op: OpReconfigure, Group: []byte("g"), Data: []byte("membership")},
 	{Op: OpSnapshot, Group: []byte("g"), Index: 1, Term: 2, Offset: 1 << 40, Data: []byte{}},
@@ -39,6 +41,13 @@ func TestInvalidRequests(t *testing.T) {
 	} {
 		require.ErrorIs(t, new(Request).Decode(test.body), test.want, name)
 	}
+}
+
+func TestGroupIDEncodingIsFrozen(t *testing.T) {
+	q := Request{Op: OpRead, Group: []byte("g"), GroupID: 0x0102}
+	require.Equal(t, "02"+"82"+"0201000000000000"+"0167", hex.EncodeToString(q.Append(nil)))
+	refusal := AppendResponse(nil, nil, checkedError{ErrRefused})
+	require.Equal(t, "02"+"9390808008", hex.EncodeToString(refusal[:6]))
 }
 
 func FuzzRequest(f *testing.F) {

@@ -25,6 +25,21 @@ var Errors = [...]error{
 // text and does not try again.
 const refusedMask = 1 | 2<<0 | 2<<3 | 2<<10
 
+// checkedBit is added to refusedMask if the node has accepted Request.GroupID. So the caller can tell
+// the refusal of a command from that of an older release, which does not know the field.
+const checkedBit = 1 << 31
+
+// A checkedError is the error of a request whose GroupID the node has accepted.
+type checkedError struct{ error }
+
+func (e checkedError) Unwrap() error { return e.error }
+
+// isUncheckedRefusal reports whether a node has refused a request without checkedBit.
+func isUncheckedRefusal(err error) bool {
+	remote, ok := errors.AsType[*RemoteError](err)
+	return ok && remote.mask == refusedMask
+}
+
 // AppendResponse appends the encoded result, or the encoded error, to b.
 func AppendResponse(b, result []byte, err error) []byte {
 	b = append(b, Version)
@@ -39,6 +54,9 @@ func AppendResponse(b, result []byte, err error) []byte {
 	}
 	if errors.Is(err, ErrRefused) && !errors.Is(err, ErrQuery) {
 		mask = refusedMask
+		if errors.As(err, new(checkedError)) {
+			mask |= checkedBit
+		}
 	}
 	b = binary.AppendUvarint(b, mask)
 	return append(b, err.Error()...)
@@ -57,8 +75,8 @@ func ReadResponse(node string, body []byte) (result []byte, err error) {
 	if mask == 0 {
 		return r.Rest, nil
 	}
-	e := &RemoteError{node: node, text: string(r.Rest)}
-	if mask == refusedMask {
+	e := &RemoteError{node: node, text: string(r.Rest), mask: mask}
+	if mask&^checkedBit == refusedMask {
 		e.Wrapped = []error{ErrDropped, ErrRefused}
 		return nil, e
 	}
@@ -73,6 +91,7 @@ func ReadResponse(node string, body []byte) (result []byte, err error) {
 // A RemoteError is an error from another node.
 type RemoteError struct {
 	node, text string
+	mask       uint64
 	Wrapped    []error
 }
 
