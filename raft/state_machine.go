@@ -13,8 +13,8 @@ import "io"
 // unless it is a DurableStateMachine.
 //
 // Data that a machine has before the first Start is in no log entry. To replicate it, start
-// the node as the only voter, and call Node.Ready and Node.Snapshot before you add another node.
-// Without that snapshot, the other nodes lack the data, and nothing reports it.
+// the node as the only member, and add the other nodes later. They get the data in a snapshot: see
+// Node.Reconfigure. With Config.DisableSnapshots, call Node.Ready and Node.Snapshot first.
 type StateMachine interface {
 	// Apply applies the commands in order, and may set the Result of each. If it returns
 	// an error, the node stops, because its state may differ from that of the other
