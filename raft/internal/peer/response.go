@@ -36,8 +36,8 @@ func (e checkedError) Unwrap() error { return e.error }
 
 // isUncheckedRefusal reports whether a node has refused a request without checkedBit.
 func isUncheckedRefusal(err error) bool {
-	remote, ok := errors.AsType[*RemoteError](err)
-	return ok && remote.mask == refusedMask
+	var remote *RemoteError
+	return errors.As(err, &remote) && remote.mask == refusedMask
 }
 
 // AppendResponse appends the encoded result, or the encoded error, to b.
