@@ -189,3 +189,18 @@ func TestNoVoterMayStopWhileAllWritesTimeOut(t *testing.T) {
 		}
 	})
 }
+
+func TestNodeThatRestartsUnderLoadBecomesAvailable(t *testing.T) {
+	runBusyGroup(t, func(t *testing.T, g *busyGroup) {
+		g.Crash("c")
+		require.NoError(t, g.nodes["c"].Close())
+		g.load(20, time.Minute)
+		time.Sleep(time.Second)
+		g.start(g.Restart("c", nil))
+		time.Sleep(15 * time.Second)
+		for range 10 {
+			require.NoError(t, g.probe(g.nodes["c"].CheckAvailable))
+			time.Sleep(730 * time.Millisecond)
+		}
+	})
+}

@@ -5,6 +5,9 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"sync"
 	"testing"
 	"time"
 
@@ -110,5 +113,43 @@ func TestDeletedFilesAreAnErrorAndTheNodesKeepRunning(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, s.servers["c"].Host.CheckAvailable(s.within(time.Minute)))
 		require.NoError(t, s.servers["c"].Node.Backup(s.within(time.Minute), io.Discard))
+	})
+}
+
+// A slowCounter needs 100 ms for each command.
+type slowCounter struct{ counter }
+
+func (c *slowCounter) Apply(commands []raft.Command) error {
+	time.Sleep(time.Duration(len(commands)) * 100 * time.Millisecond)
+	return c.counter.Apply(commands)
+}
+
+func TestBusyServerStaysReady(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t := w.T()
+		s, err := server.Start(server.Config{
+			Cluster: "test", Name: "a", Voters: []string{"a"}, Dir: "/data", Plaintext: true, Machine: w.Join("a"),
+			Raft: raft.Config{StateMachine: &slowCounter{}}, Logger: slog.New(slog.DiscardHandler),
+		})
+		require.NoError(t, err)
+		defer s.Close()
+		time.Sleep(15 * time.Second)
+		ctx, cancel := context.WithCancel(t.Context())
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		defer cancel()
+		for range 20 {
+			clients.Go(func() {
+				for ctx.Err() == nil {
+					_, _ = s.Propose(ctx, nil)
+				}
+			})
+		}
+		for range 10 {
+			time.Sleep(730 * time.Millisecond)
+			answer := httptest.NewRecorder()
+			s.Health.Readiness().ServeHTTP(answer, httptest.NewRequest(http.MethodGet, "/readyz", nil))
+			require.Equal(t, http.StatusOK, answer.Code, answer.Body)
+		}
 	})
 }
