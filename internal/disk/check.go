@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync/atomic"
+	"time"
 )
 
 // A trackedFile is a file that a store needs after a restart.
@@ -17,6 +18,7 @@ type trackedFile struct {
 	head uint32      // CRC of the first bytes
 	open atomic.Bool // for writing
 
+	anyFile bool        // may have the name
 	wasLost atomic.Bool // so it may have a blocker
 }
 
@@ -26,8 +28,11 @@ const headSize = 512
 // A writtenFile is a tracked file that is open for writing.
 type writtenFile struct {
 	File
-	tracked *trackedFile
+	tracked     *trackedFile
+	countsLinks bool // some file systems say of every file that it has no name
 }
+
+func (f writtenFile) Unlinked() bool { return f.countsLinks && f.File.Unlinked() }
 
 func (f writtenFile) Allocate(size int64) error {
 	err := f.File.Allocate(size)
@@ -56,8 +61,25 @@ func Track(fsys FS, name string) error {
 	return err
 }
 
+// TrackName is like Track for a file that is written without w. If the file stays open, Check
+// verifies that the name leads to it. Otherwise Check verifies only that the name exists.
+func (w *Watched) TrackName(name string, staysOpen bool) error {
+	info, err := at(w, w.FS.Stat, name)
+	if err != nil {
+		return err
+	}
+	tracked := &trackedFile{id: info.ID, anyFile: !staysOpen}
+	tracked.open.Store(staysOpen)
+	w.swap(name, tracked)
+	return nil
+}
+
 // Ignore undoes Track.
-func (w *Watched) Ignore(name string) { w.swap(name, nil) }
+func Ignore(fsys FS, name string) {
+	if w, ok := fsys.(*Watched); ok {
+		w.swap(name, nil)
+	}
+}
 
 // swap sets the tracked file of a name, and returns the one before. Both may be nil.
 func (w *Watched) swap(name string, tracked *trackedFile) (before *trackedFile) {
@@ -108,9 +130,26 @@ func (w *Watched) Check() error {
 		return err
 	}
 	w.mu.Lock()
+	if len(w.files) > manyFiles && time.Since(w.checkedAt) < manyFilesPause {
+		defer w.mu.Unlock()
+		return w.checked
+	}
 	files := maps.Clone(w.files)
 	w.mu.Unlock()
-	var first error
+	err = w.checkFiles(base, files)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.checked, w.checkedAt = err, time.Now()
+	return err
+}
+
+// Check looks at so many files only once in manyFilesPause, because each one needs a system call.
+const (
+	manyFiles      = 500
+	manyFilesPause = 10 * time.Second
+)
+
+func (w *Watched) checkFiles(base string, files map[string]*trackedFile) (first error) {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
 		tracked := files[name]
 		err := w.checkFile(base, name, tracked)
@@ -130,6 +169,7 @@ func (w *Watched) Check() error {
 func (w *Watched) End() {
 	w.mu.Lock()
 	maps.DeleteFunc(w.files, func(_ string, tracked *trackedFile) bool { return !tracked.open.Load() })
+	w.checkedAt = time.Time{}
 	w.mu.Unlock()
 	_ = w.Check() // the data is not in more danger by Close, so that succeeds
 	w.renaming.Lock()
@@ -153,7 +193,7 @@ func (w *Watched) checkFile(base, name string, tracked *trackedFile) error {
 		return Lost(name)
 	case err != nil:
 		return err
-	case info.ID == tracked.id && (open || info.Size == tracked.size.Load()):
+	case tracked.anyFile, info.ID == tracked.id && (open || info.Size == tracked.size.Load()):
 		return nil
 	case open || info.Size != tracked.size.Load():
 		return Lost(name)

@@ -31,6 +31,10 @@ type Place struct {
 	path    string
 	workDir string // at the time of Remember, if path is relative
 	id      ID
+
+	// Another directory is as good if all files were moved to it, which a file that stays open shows.
+	witness   string // may be empty
+	witnessID ID
 }
 
 // Remember returns the Place of a file or a directory.
@@ -66,10 +70,18 @@ func (p Place) Locate(name string) (string, error) {
 
 func (p Place) checkPath(path string) error {
 	info, err := p.fs.Stat(path)
-	if isMissing(err) || err == nil && info.ID != p.id {
+	if isMissing(err) || err == nil && info.ID != p.id && !p.hasWitness(path) {
 		return Lost(p.path)
 	}
 	return err
+}
+
+func (p Place) hasWitness(dir string) bool {
+	if p.witness == "" {
+		return false
+	}
+	info, err := p.fs.Stat(filepath.Join(dir, p.witness))
+	return err == nil && info.ID == p.witnessID
 }
 
 // Space measures the disk of the Place with a function such as SpaceOf. The error is ErrLost if the

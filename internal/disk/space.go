@@ -8,12 +8,14 @@ type Space struct {
 	Total int64
 }
 
+type measurable interface {
+	DiskSpace() (free, total uint64, err error)
+}
+
 // SpaceUnder returns the free and the total bytes of the disk under a storage. The error is
 // errors.ErrUnsupported if the storage has no method DiskSpace.
 func SpaceUnder(storage any) (free, total uint64, err error) {
-	s, ok := storage.(interface {
-		DiskSpace() (free, total uint64, err error)
-	})
+	s, ok := storage.(measurable)
 	if !ok {
 		return 0, 0, errors.ErrUnsupported
 	}

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	"github.com/parley-go/parley/internal/rng"
 )
@@ -26,16 +27,21 @@ type Watched struct {
 	renaming sync.Mutex        // held while Rename runs, or while a blocker is created or removed
 	blockers map[string]string // for each lost file; guarded by renaming
 
-	mu    sync.Mutex
-	files map[string]*trackedFile
+	mu        sync.Mutex
+	files     map[string]*trackedFile
+	checked   error // the last result for the files
+	checkedAt time.Time
 }
 
-// Watch returns the file system for a directory in which the caller holds a lock. successor returns
+// Watch returns the file system for the directory of a lock that the caller holds. successor returns
 // the name of the file that the store would write after this one, or "". See Check.
-func Watch(fsys FS, dir string, successor func(name string) string) (*Watched, error) {
-	place, err := Remember(fsys, filepath.Clean(dir))
+func Watch(fsys FS, lock string, successor func(name string) string) (*Watched, error) {
+	place, err := Remember(fsys, filepath.Dir(lock))
 	if err != nil {
 		return nil, err
+	}
+	if info, err := fsys.Stat(lock); err == nil { // a simulated lock has no file
+		place.witness, place.witnessID = filepath.Base(lock), info.ID
 	}
 	return &Watched{Place: place, FS: fsys, successor: successor, blockers: map[string]string{}, files: map[string]*trackedFile{}}, nil
 }
@@ -62,6 +68,12 @@ func (w *Watched) change(operation func(name string) error, name string) error {
 func (w *Watched) Gone() bool {
 	_, err := w.Locate(w.path)
 	return errors.Is(err, ErrLost)
+}
+
+// IsMissing reports whether a file does not exist, or the directory is no longer at its path.
+func (w *Watched) IsMissing(name string) bool {
+	_, err := at(w, w.FS.Stat, name)
+	return isMissing(err)
 }
 
 // MakeDir creates a directory inside of the watched one.
@@ -99,7 +111,7 @@ func (w *Watched) OpenWrite(name string) (File, error) {
 	}
 	tracked.open.Store(true)
 	w.swap(name, tracked)
-	return writtenFile{f, tracked}, nil
+	return writtenFile{File: f, tracked: tracked, countsLinks: !f.Unlinked()}, nil
 }
 
 // Rename renames a file. Check ignores it afterwards, and also if it was missing.

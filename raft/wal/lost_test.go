@@ -282,6 +282,35 @@ func TestOtherWaysToTheDirectoryAreNoLoss(t *testing.T) {
 	l.requireWhole(filepath.Join(home, "real"))
 }
 
+func TestFilesMayMoveToANewDirectoryAtTheSamePath(t *testing.T) {
+	needUnlink(t)
+	dir := filepath.Join(t.TempDir(), "state")
+	l := openBusy(t, dir, Config{})
+	require.NoError(t, os.Rename(dir, dir+".old"))
+	require.NoError(t, os.Mkdir(dir, 0o700))
+	for _, name := range []string{lockName, identityName, segment.Name(1)} {
+		require.ErrorIs(t, l.spaceError(), disk.ErrLost)
+		require.NoError(t, os.Rename(filepath.Join(dir+".old", name), filepath.Join(dir, name)))
+	}
+	l.add(7)
+	l.snapshot()
+	require.NoError(t, l.spaceError())
+	l.requireWhole(dir)
+}
+
+func TestSnapshotSurvivesADeletionWhileItIsWritten(t *testing.T) {
+	d, free := faultdisk.New(1), int64(1<<30)
+	l := openBusy(t, "/state", onDisk(d, &free))
+	w, err := l.CreateSnapshot(raft.SnapshotInfo{Index: 5, Term: 1})
+	require.NoError(t, err)
+	d.RemoveAll("/state")
+	require.NoError(t, w.Commit())
+	r, err := l.OpenSnapshot()
+	require.NoError(t, err)
+	assert.EqualValues(t, 5, r.Info().Index)
+	require.NoError(t, r.Close())
+}
+
 func TestDiskIsFullIfTheNextSegmentDoesNotFit(t *testing.T) {
 	free := int64(39 << 10)
 	config := onDisk(faultdisk.New(1), &free)

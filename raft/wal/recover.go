@@ -77,7 +77,7 @@ func recoverDir(fs disk.FS, dir string, check snapshotCheck) (*recovery, error) 
 
 // watch returns a file system that tracks the files that the next Open needs.
 func (r *recovery) watch() (*disk.Watched, error) {
-	watched, err := disk.Watch(r.fs, r.dir, segment.Successor)
+	watched, err := disk.Watch(r.fs, filepath.Join(r.dir, lockName), segment.Successor)
 	if err != nil {
 		return nil, err
 	}

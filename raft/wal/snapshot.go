@@ -237,7 +237,7 @@ func (w *snapshotWriter) Commit() error {
 	}
 	f := w.file
 	w.file = nil
-	if w.temp == "" || w.snapshots.fs.Gone() || f.Unlinked() {
+	if w.temp == "" || w.snapshots.fs.IsMissing(w.snapshots.path(w.temp)) {
 		return w.snapshots.commitUnnamed(w.id, f)
 	}
 	if err := f.Close(); err != nil {
@@ -294,7 +294,7 @@ func (s *snapshots) commit(id snapshotFile, temp string) error {
 		return err
 	}
 	if n := len(s.valid); n > 0 && s.valid[n-1] != id {
-		s.fs.Ignore(s.path(s.valid[n-1].name()))
+		disk.Ignore(s.fs, s.path(s.valid[n-1].name()))
 	}
 	s.dropUnnamed()
 	s.damaged = slices.DeleteFunc(s.damaged, func(b snapshotFile) bool { return b == id })
