@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/parley-go/parley/internal/disk"
@@ -70,9 +69,9 @@ type Status struct {
 	Epoch       Epoch        // the latest one that the node knows
 	Changing    bool         // keys are still moving to the owners of Epoch
 	Peers       []PeerStatus // the other members, sorted by name
-	// Err says that the Storage fails, stalls, is full or has damaged records, that it is from
-	// another cluster than those of the other members, or that the clock of the node is wrong ([ErrClock]).
-	// Otherwise it is nil. Alert on it.
+	// Err says that the Storage fails, stalls, is full, has lost its files or has damaged records,
+	// that it is from another cluster than those of the other members, or that the clock of the node is
+	// wrong ([ErrClock]). Otherwise it is nil. Alert on it.
 	Err error
 
 	Cluster  string  // random identity that all members share; empty before the cluster is founded
@@ -164,9 +163,10 @@ func (n *node) storageError() error {
 	if d := max(n.records.longestUpdate(), n.state.savingFor()); d > n.config.Timeout {
 		return fmt.Errorf("quorum: a call of the storage has not returned for %v", d.Round(time.Millisecond))
 	}
-	free, total, err := n.DiskSpace() // after the check for a stall, because this call could hang too
-	if err == nil && disk.IsFull(free, total) {
-		return fmt.Errorf("quorum: the disk is full: %w", syscall.ENOSPC)
+	// This is after the check for a stall, because the call could hang too. After Close, the
+	// program may delete the files.
+	if err := disk.Failure(n.DiskSpace()); err != nil && n.ctx.Err() == nil {
+		return fmt.Errorf("quorum: %w", err)
 	}
 	return cmp.Or(n.records.index.Err(), n.records.damaged.err())
 }

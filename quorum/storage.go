@@ -83,7 +83,8 @@ type Entry struct {
 //
 //	KeepsExpires() bool
 //
-// A Storage may also have this method, which [Store.DiskSpace] calls:
+// A Storage may also have this method, which [Store.DiskSpace] calls. Status.Err reports its error,
+// unless that is errors.ErrUnsupported:
 //
 //	DiskSpace() (free, total uint64, err error)
 type Storage interface {

@@ -35,6 +35,7 @@ type Config struct {
 // [quorum.ErrClosed].
 type Storage struct {
 	path     string
+	place    disk.Place
 	db       *bbolt.DB
 	pageSize int
 
@@ -128,9 +129,10 @@ func (s *Storage) Put(key string, r quorum.Record) error {
 func (s *Storage) KeepsExpires() bool { return true }
 
 // DiskSpace returns the free and the total bytes of the disk with the file. The error is
-// errors.ErrUnsupported if the operating system does not tell.
+// errors.ErrUnsupported if the operating system does not tell. It matches fs.ErrNotExist if the file
+// was deleted, moved or replaced. The Storage then still works, and WriteTo saves its data.
 func (s *Storage) DiskSpace() (free, total uint64, err error) {
-	space, err := disk.SpaceOf(s.path)
+	space, err := s.place.Space(disk.SpaceOf)
 	return uint64(space.Free), uint64(space.Total), err
 }
 

@@ -41,6 +41,9 @@ func (s *Storage) open(c Config) error {
 	if err != nil {
 		return err
 	}
+	if s.place, err = disk.Remember(files, s.path); err != nil {
+		return err
+	}
 	s.pageSize = s.db.Info().PageSize
 	// The lock was free for a moment after the check.
 	if commit := s.lastCommit(); commit >= metaPages && commit != s.summary.Commit {

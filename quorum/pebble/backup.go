@@ -22,6 +22,9 @@ func (s *Storage) WriteTo(w io.Writer) (n int64, err error) {
 	var temp string
 	defer func() { _ = os.RemoveAll(temp) }() // or the next Open does
 	err = s.use(func() (err error) {
+		if err := s.watched.checkDir(); err != nil {
+			return err
+		}
 		parent := filepath.Join(s.dir, backupsDir)
 		if err := os.MkdirAll(parent, 0o700); err != nil {
 			return err

@@ -60,6 +60,9 @@ func (s *Storage) commit(c change) error {
 
 // write writes the changes, and their effect on the index, in one synced batch.
 func (s *Storage) write(changes []change) error {
+	if err := s.watched.checkWrite(); err != nil {
+		return err
+	}
 	b, totals, buckets := s.db.NewBatch(), s.sums.getTotals(), make(map[uint16]uint64, len(changes))
 	for _, c := range changes {
 		c.addTo(b)

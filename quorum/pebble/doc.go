@@ -26,6 +26,8 @@
 //     at most 30 seconds. Reads go on.
 //   - If the disk fails a write to the log, all calls fail until the process is restarted.
 //     If it fails a write to the list of tables, Pebble cannot go on, and the process panics.
+//   - While the directory is deleted, moved or replaced, writes and backups fail. Reads go on as long
+//     as they need only files that are open.
 //   - [Storage.WriteTo] makes a backup while the node runs. To start a node from a backup,
 //     set quorum.Config.Restored.
 //   - The node uses the index only if its Storage is, or embeds, a *Storage. A type that embeds

@@ -73,7 +73,11 @@ func Open(dir string, c Config) (*Storage, error) {
 	if err != nil {
 		return nil, withDirectory(dir, err)
 	}
-	s, err := open(vfs.Default, dir, c)
+	files, err := watch(dir)
+	if err != nil {
+		return nil, errors.Join(withDirectory(dir, err), lock.Close())
+	}
+	s, err := open(files, dir, c)
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -122,6 +126,7 @@ func lockDirectory(dir string) (io.Closer, error) {
 // open opens a directory that exists.
 func open(files vfs.FS, dir string, c Config) (*Storage, error) {
 	s := &Storage{files: &pausingFS{FS: files, closing: make(chan struct{})}, dir: dir}
+	s.watched, _ = files.(*watchedFS)
 	if err := s.use(func() error { return s.open(c) }); err != nil {
 		close(s.files.closing)
 		if s.db != nil && !s.holdsLocks.Load() {

@@ -19,10 +19,11 @@ import (
 // two writes of one key must not overlap. Damaged data is reported as [quorum.ErrCorrupt], and use
 // after Close as [quorum.ErrClosed].
 type Storage struct {
-	files *pausingFS
-	dir   string
-	lock  io.Closer // may be nil
-	db    *pebble.DB
+	files   *pausingFS
+	watched *watchedFS // nil on other file systems
+	dir     string
+	lock    io.Closer // may be nil
+	db      *pebble.DB
 
 	sums    sums
 	entries *entryCache

@@ -1,8 +1,10 @@
 package pebble
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"io/fs"
 	"math"
 	"path/filepath"
 	"sync"
@@ -11,6 +13,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/parley-go/parley/internal/disk"
 )
 
 // The space that writes must leave on the disk. Pebble needs it for its log and its list of tables,
@@ -22,9 +26,27 @@ const (
 
 // DiskSpace returns the bytes that values may still take, and the total bytes of the disk. The first
 // number is 64 MiB below the free space, because writes must leave that much to Pebble.
+//
+// The error matches fs.ErrNotExist if the directory or a file with data was deleted, moved or replaced.
+// It is also an error if the disk keeps failing while Pebble writes or merges its tables.
 func (s *Storage) DiskSpace() (free, total uint64, err error) {
+	if err := s.checkFiles(); err != nil {
+		return 0, 0, fmt.Errorf("pebble: %w", err)
+	}
 	usage, err := s.files.GetDiskUsage(s.dir)
+	if errors.Is(err, vfs.ErrUnsupported) {
+		return 0, 0, errors.ErrUnsupported
+	}
 	return usage.AvailBytes - min(usage.AvailBytes, minFreeForValues), usage.TotalBytes, err
+}
+
+func (s *Storage) checkFiles() error {
+	if s.watched != nil {
+		if err := cmp.Or(s.watched.checkDir(), s.watched.names.Check()); err != nil {
+			return err
+		}
+	}
+	return s.files.diskError()
 }
 
 // checkFreeSpace returns an error if the disk has fewer free bytes than needed.
@@ -99,8 +121,8 @@ const (
 )
 
 // A pausingFS makes Pebble wait before it creates a table again, after a flush or a compaction has
-// found the disk full. Pebble itself would repeat the work at once, without end. The wait is here
-// and not in the listener for errors, because Pebble calls that under its lock.
+// found the disk full or failing. Pebble itself would repeat the work at once, without end. The wait
+// is here and not in the listener for errors, because Pebble calls that under its lock.
 type pausingFS struct {
 	vfs.FS
 	closing chan struct{} // ends all pauses
@@ -143,17 +165,40 @@ func (f *pausingFS) noteResult(err error) {
 	case err == nil:
 		f.err = nil
 	case errors.Is(err, syscall.ENOSPC):
-		if time.Since(f.failedAt) > forgetFailure {
-			f.pause = 0
-		}
-		f.pause = min(max(2*f.pause, minTablePause), maxTablePause)
-		f.failedAt = time.Now()
+		f.beginPause()
 		f.err = fmt.Errorf("the disk is full: it has no room for the tables that Pebble is writing: %w", err)
+	case errors.As(err, new(*fs.PathError)), errors.Is(err, disk.ErrLost):
+		f.beginPause()
+		f.err = fmt.Errorf("the tables cannot be written: %w", err)
 	}
 }
 
-// failure returns an error while Pebble cannot write its tables.
+// beginPause begins the pause after a failure. The caller holds mu.
+func (f *pausingFS) beginPause() {
+	if time.Since(f.failedAt) > forgetFailure {
+		f.pause = 0
+	}
+	f.pause = min(max(2*f.pause, minTablePause), maxTablePause)
+	f.failedAt = time.Now()
+}
+
+// failure returns an error while Pebble has no room for its tables.
 func (f *pausingFS) failure() error {
+	if err := f.lastError(); errors.Is(err, syscall.ENOSPC) {
+		return err
+	}
+	return nil
+}
+
+// diskError returns an error while Pebble cannot write its tables for another reason.
+func (f *pausingFS) diskError() error {
+	if err := f.lastError(); !errors.Is(err, syscall.ENOSPC) {
+		return err
+	}
+	return nil
+}
+
+func (f *pausingFS) lastError() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err == nil || time.Since(f.failedAt) > forgetFailure {
