@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 
+	"github.com/parley-go/parley/internal/jsonerror"
 	"github.com/parley-go/parley/pbft/internal/core"
 )
 
@@ -26,6 +27,9 @@ type Status struct {
 	Warning string
 	// QueryPanic is the part of Warning about a panic in Query.
 	QueryPanic string
+	// StorageErr says that the Storage is full, has lost its files, or cannot be measured. Warning
+	// includes its text.
+	StorageErr error
 }
 
 // Stats are the counters of a node since Start.
@@ -41,6 +45,7 @@ type Stats struct {
 
 // Status returns the present state of the node.
 func (n *Node) Status() Status {
+	storageErr := n.storageError()
 	n.mu.Lock()
 	s := n.status
 	n.mu.Unlock()
@@ -50,10 +55,20 @@ func (n *Node) Status() Status {
 	s.Problem = cmp.Or(n.watch.problem(n.config.Timeout), joinProblems(problem, s.Problem))
 	s.QueryPanic = textOf(n.queryPanic.within(noticeTimeouts * n.config.Timeout))
 	s.Warning = joinProblems(warning, s.QueryPanic)
+	if storageErr != nil {
+		s.StorageErr, s.Warning = jsonerror.Wrap(storageErr), joinProblems(storageErr.Error(), s.Warning)
+	}
 	if err := context.Cause(n.ctx); err != nil {
 		s.Ready, s.Problem = false, err.Error()
 	}
 	return s
+}
+
+func (n *Node) storageError() error {
+	if n.ctx.Err() != nil { // the program may have deleted the files
+		return nil
+	}
+	return n.probe.Failure(n.config.Storage)
 }
 
 // Stats returns the current counters.

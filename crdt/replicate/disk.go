@@ -1,6 +1,7 @@
 package replicate
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -8,6 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/parley-go/parley/crdt"
+	internaldisk "github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/raft"
 )
 
@@ -28,6 +30,9 @@ type disk struct {
 	minLogBytes             int
 
 	writingSnapshot atomic.Bool
+
+	saving, snapshotting internaldisk.Work
+	probe                internaldisk.Probe
 }
 
 // load restores the state before any goroutine of the Store runs.
@@ -142,7 +147,9 @@ func (d *disk) readSnapshot(applyBatch func([]byte) error) (err error) {
 func (d *disk) save(records batch) error {
 	d.logLock <- struct{}{}
 	defer d.logLock.release()
+	defer d.saving.End()
 	for part := range records.split(entryBytes) {
+		d.saving.Step()
 		d.last++
 		entry := raft.Entry{Index: d.last, Term: term, Kind: raft.EntryCommand, Data: encode(&part)}
 		if err := d.storage.Save(raft.Batch{Hard: raft.HardState{Term: term}, Entries: []raft.Entry{entry}}); err != nil {
@@ -150,6 +157,15 @@ func (d *disk) save(records batch) error {
 		}
 	}
 	d.logBytes += records.size()
+	return nil
+}
+
+// problem says why a running Store cannot rely on its storage, or is nil.
+func (d *disk) problem() error {
+	err := cmp.Or(d.saving.Stalled("a write to the storage"), d.snapshotting.Stalled("a snapshot"), d.probe.Failure(d.storage))
+	if err != nil {
+		return fmt.Errorf("replicate: %w", err)
+	}
 	return nil
 }
 
@@ -194,6 +210,8 @@ func (s *Store[S]) startSnapshot(records batch) {
 }
 
 func (d *disk) writeSnapshot(index uint64, records batch) error {
+	d.snapshotting.Step()
+	defer d.snapshotting.End()
 	w, err := d.storage.CreateSnapshot(raft.SnapshotInfo{Index: index, Term: term})
 	if err != nil {
 		return err
@@ -203,6 +221,7 @@ func (d *disk) writeSnapshot(index uint64, records batch) error {
 		if _, err := w.Write(append(binary.LittleEndian.AppendUint32(nil, uint32(len(data))), data...)); err != nil {
 			return errors.Join(err, w.Abort())
 		}
+		d.snapshotting.Step()
 	}
 	if err := w.Commit(); err != nil {
 		return errors.Join(err, w.Abort())

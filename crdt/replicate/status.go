@@ -20,7 +20,8 @@ type Status struct {
 	// If the data came from a peer, Update and View use the value without it. If it is in the
 	// Storage, they return the error, and the data is kept.
 	Undecodable map[string]error
-	// Err says why the Store has stopped, or why its last snapshot has failed.
+	// Err says why the Store has stopped, or why its last snapshot has failed. It also says that the
+	// Storage stalls, is full or has lost its files. The Store keeps running in these cases.
 	Err error
 }
 
@@ -50,12 +51,16 @@ type Stats struct {
 
 // Status returns the present status.
 func (s *Store[S]) Status() Status {
+	var diskErr error
+	if s.disk != nil && s.ctx.Err() == nil {
+		diskErr = s.disk.problem()
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status := Status{
 		Replica: s.replica, Ready: s.isReady(),
 		Undecodable: map[string]error{},
-		Err:         jsonerror.Wrap(errors.Join(context.Cause(s.ctx), s.outbox.snapshotErr)),
+		Err:         jsonerror.Wrap(errors.Join(context.Cause(s.ctx), diskErr, s.outbox.snapshotErr)),
 	}
 	for name, r := range s.problems.refused {
 		status.Undecodable[name] = jsonerror.Wrap(r.err)

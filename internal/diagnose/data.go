@@ -2,6 +2,7 @@ package diagnose
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/parley-go/parley/cache"
 	"github.com/parley-go/parley/crdt/replicate"
 	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/pbft"
 )
 
@@ -31,7 +33,9 @@ func Replicated(s replicate.Status) (problems []Problem) {
 			failures.add(p.Name, p.Err)
 		}
 	}
-	if s.Err != nil {
+	if errors.Is(s.Err, disk.ErrLost) {
+		problems = append(problems, storageFailure(s.Err))
+	} else if s.Err != nil {
 		p := Problem{Kind: StorageFailed, Text: "the store does not save its values", Advice: "see its log, and check its disk"}
 		problems = append(diskProblems("", Space{}, s.Err), p.withError(s.Err))
 	} else if !s.Ready {
@@ -56,6 +60,9 @@ func PBFT(s pbft.Status, peers []pbft.PeerStatus) []Problem {
 		}
 	}
 	problems := failures.all()
+	if s.StorageErr != nil {
+		problems = slices.Concat(diskProblems("", Space{}, s.StorageErr), []Problem{storageFailure(s.StorageErr)}, problems)
+	}
 	if s.QueryPanic != "" {
 		problems = append(problems, Problem{Kind: MemberUnhealthy, Text: s.QueryPanic})
 	}

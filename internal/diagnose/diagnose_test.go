@@ -81,7 +81,7 @@ func TestAProblemIsNotFoldedUnderWhatDoesNotExplainIt(t *testing.T) {
 
 func TestTheDiskOfThisNodeIsNotFoldedUnderThatOfAnother(t *testing.T) {
 	full := Space{Total: 1 << 30}
-	lines := shown(in("state", diskProblems("c", full, nil)), in("jobs", Disk(full)))
+	lines := shown(in("state", diskProblems("c", full, nil)), in("jobs", diskProblems("", full, nil)))
 	require.Contains(t, lines[1], "error jobs: the disk has no space left")
 }
 

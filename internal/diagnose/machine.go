@@ -87,8 +87,27 @@ func (s Space) IsLow() bool {
 	return s.Free < min(max(s.Total/20, minLowSpace), maxLowSpace, s.Total/2)
 }
 
-// Disk returns the problems of the disk of a part that has no members.
-func Disk(space Space) []Problem { return diskProblems("", space, nil) }
+// ReadDisk returns the space and the problems of the disk of a part that has no members.
+func ReadDisk(part any) (Space, []Problem) {
+	free, total, err := disk.SpaceUnder(part)
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
+		return Space{}, nil
+	case err != nil:
+		return Space{}, []Problem{storageFailure(err)}
+	}
+	space := Space{free, total}
+	return space, diskProblems("", space, nil)
+}
+
+// storageFailure returns the problem of a storage on this node that keeps running after an error.
+func storageFailure(err error) Problem {
+	p := Problem{Kind: StorageFailed, Text: "the storage of this node fails", Advice: "check its disk"}
+	if errors.Is(err, disk.ErrLost) {
+		p.Text, p.Advice = "files of this node are lost", "put them back, or save its data before you stop it"
+	}
+	return p.withError(err)
+}
 
 // diskProblems returns the problem of a disk, if it has one. node is empty for a part that has no members.
 // err is the last error of a write.

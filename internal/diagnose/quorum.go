@@ -114,8 +114,9 @@ func quorumStorageProblems(f QuorumFacts) []Problem {
 		p.Text = "this node has the data of another cluster than " + adminapi.Names(p.Nodes)
 		return []Problem{p}
 	}
-	p := Problem{Kind: StorageFailed, Text: "the storage of this node fails", Advice: "check its disk", dependsOn: []string{f.Node}}
-	return []Problem{p.withError(f.Err)}
+	p := storageFailure(f.Err)
+	p.dependsOn = []string{f.Node}
+	return []Problem{p}
 }
 
 func quorumClockProblems(f QuorumFacts) []Problem {

@@ -82,10 +82,22 @@ func start(config Config, prepare func(*Store) error) (*Store, error) {
 		unsynced: index{next: 1},
 	}
 	if err := prepare(s); err != nil {
-		return nil, errors.Join(err, s.writer.Close())
+		return nil, errors.Join(err, s.release())
 	}
+	config.Stalls.add(s)
 	go s.writeBatches()
 	return s, nil
+}
+
+// release closes the last file. The files may be deleted afterwards.
+func (s *Store) release() error {
+	s.config.Stalls.remove(s)
+	s.mu.Lock()
+	for _, f := range s.files {
+		disk.Ignore(s.config.FS, s.path(f.number))
+	}
+	s.mu.Unlock()
+	return s.writer.Close()
 }
 
 func (s *Store) recoverFiles() error {
@@ -106,6 +118,9 @@ func (s *Store) recoverFiles() error {
 			return err
 		}
 		s.addFile(f)
+		if err := disk.Track(s.config.FS, s.path(number)); err != nil {
+			return err
+		}
 	}
 	last := s.last()
 	c, err := s.scan(last, nil, nil)

@@ -1,0 +1,68 @@
+package pubsub_test
+
+import (
+	"io/fs"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/internal/faultdisk"
+	"github.com/parley-go/parley/internal/machine"
+	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// withTwoFiles runs a test with a Log in /queue, whose topic "mail" has two files.
+func withTwoFiles(t *testing.T, test func(t *testing.T, log *pubsub.Log, files *faultdisk.Disk, config pubsub.LogConfig)) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, config := w.T(), pubsub.LogConfig{Machine: w.Join("a")}
+		log, err := pubsub.OpenLog("/queue", config)
+		require.NoError(t, err)
+		defer log.Close()
+		for range 2 {
+			_, err = log.Append(t.Context(), "mail", "", make([]byte, 20<<10))
+			require.NoError(t, err)
+		}
+		require.NoError(t, spaceError(log))
+		test(t, log, machine.Of(config.Machine).Disk.(interface{ Unwrap() *faultdisk.Disk }).Unwrap(), config)
+	})
+}
+
+func spaceError(log *pubsub.Log) error {
+	_, _, err := log.DiskSpace()
+	return err
+}
+
+func TestTopicWithoutItsNewestFileDoesNotOpen(t *testing.T) {
+	withTwoFiles(t, func(t *testing.T, log *pubsub.Log, files *faultdisk.Disk, config pubsub.LogConfig) {
+		files.RemoveAll("/queue/mail.messages/0000000000000002.wal")
+		require.NoError(t, log.Close())
+		log, err := pubsub.OpenLog("/queue", config)
+		require.NoError(t, err)
+		defer log.Close()
+		_, err = log.Append(t.Context(), "mail", "", nil)
+		require.ErrorIs(t, err, pubsub.ErrCorrupt)
+	})
+}
+
+func TestLostFileIsReportedUntilItsTopicIsDeleted(t *testing.T) {
+	for _, name := range []string{"0000000000000001.wal", "0000000000000002.wal"} {
+		withTwoFiles(t, func(t *testing.T, log *pubsub.Log, files *faultdisk.Disk, _ pubsub.LogConfig) {
+			files.RemoveAll("/queue/mail.messages/" + name)
+			require.ErrorIs(t, spaceError(log), fs.ErrNotExist)
+			require.ErrorContains(t, spaceError(log), name)
+			require.NoError(t, log.DeleteTopic(t.Context(), "mail"))
+			require.NoError(t, spaceError(log))
+			require.Empty(t, files.Files())
+		})
+	}
+}
+
+func TestNewTopicDoesNotBringBackADeletedDirectory(t *testing.T) {
+	withTwoFiles(t, func(t *testing.T, log *pubsub.Log, files *faultdisk.Disk, _ pubsub.LogConfig) {
+		files.RemoveAll("/queue")
+		_, err := log.Append(t.Context(), "other", "", nil)
+		require.ErrorContains(t, err, "/queue was deleted")
+		require.Empty(t, files.Files())
+	})
+}
