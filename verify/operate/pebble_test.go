@@ -64,6 +64,12 @@ func TestQuorumOnPebbleIsRestored(t *testing.T) {
 	c.waitReady("b")
 	c.await(0, `\n +b +ready +12 `, "parley members -addr $b")
 
+	// The data of the running nodes is deleted. An export still has all keys.
+	c.await(0, "", "rm -rf a b c")
+	c.await(3, "files of this node are lost", "parley status -addr $a")
+	c.await(0, "Saved", "parley export keys.export -yes -addr $a")
+	c.run(0, "^12\n$", "grep -ao 'value-[0-9]' keys.export | wc -l")
+
 	// Restore all nodes. The writes since the backups are lost.
 	c.loseDisk("a", "b", "c")
 	for _, name := range []string{"a", "b", "c"} {
