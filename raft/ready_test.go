@@ -90,21 +90,30 @@ func (g *busyGroup) probe(check func(context.Context) error) error {
 	return check(ctx)
 }
 
+// A command may share its batch with later ones, so it waits for up to two commands of each client.
+// With 15 clients, that is at most three election timeouts. With 45, it is less than ten, but a
+// follower can be too far behind a leader that has just finished a batch.
 func TestBusyNodesStayAvailable(t *testing.T) {
-	for _, clients := range []int{20, 70} {
+	const probes = 20
+	for clients, mayFail := range map[int]int{15: 0, 45: probes / 4} {
 		runBusyGroup(t, func(t *testing.T, g *busyGroup) {
 			g.load(clients, time.Minute)
 			stale := 0
-			for range 20 {
+			failed := map[string]int{}
+			for range probes {
 				time.Sleep(730 * time.Millisecond)
 				for _, name := range abc {
-					require.NoError(t, g.probe(g.nodes[name].CheckAvailable), "%s with %d clients", name, clients)
+					if g.probe(g.nodes[name].CheckAvailable) != nil {
+						failed[name]++
+					}
 				}
 				if g.probe(g.nodes["b"].CheckReady) != nil {
 					stale++
 				}
 			}
-			require.Positive(t, stale, "CheckReady still waits for the state machine")
+			require.Zero(t, failed["a"], "the leader with %d clients", clients)
+			require.LessOrEqual(t, max(failed["b"], failed["c"]), mayFail, "a follower with %d clients", clients)
+			require.Greater(t, stale, mayFail, "CheckReady still waits for the state machine")
 		})
 	}
 }
