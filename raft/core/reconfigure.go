@@ -56,7 +56,7 @@ func (c *Core) Reconfigure(now time.Duration, to Membership) (index uint64, err 
 	}
 	for _, name := range to.Voters {
 		if p := c.peer(name); p != nil && p.otherGroup && !latest.IsVoter(name) { // a present voter counts as one that is down
-			return 0, fmt.Errorf("%w: node %q belongs to another group; start it with an empty storage", ErrMembership, name)
+			return 0, fmt.Errorf("%w: node %q belongs to another group; if its data is not needed, start it with an empty storage", ErrMembership, name)
 		}
 	}
 	if missing := c.votersNotReady(to.Voters); len(missing) > 0 {
