@@ -61,18 +61,10 @@ func (s *keySet) has(key string) bool {
 // does that adopts Raft.
 func startNode(config server.Config) (servertest.Node, error) {
 	keys := newKeySet()
-	if len(config.Voters) != 1 {
-		return startKeySet(config, keys)
+	if len(config.Voters) == 1 {
+		keys.counts["old"] = 1
 	}
-	keys.counts["old"] = 1
-	node, err := startKeySet(config, keys)
-	if err == nil {
-		err = node.Server.Node.Ready(context.Background())
-	}
-	if err == nil {
-		err = node.Server.Node.Snapshot(context.Background())
-	}
-	return node, err
+	return startKeySet(config, keys)
 }
 
 func startKeySet(config server.Config, keys *keySet) (servertest.Node, error) {
