@@ -6,8 +6,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/parley-go/parley/internal/faultdisk"
-	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/transport/sim"
 )
 
@@ -39,7 +37,7 @@ func (c *cluster) damageSnapshot(h *host) {
 		return
 	}
 	_, _ = p.backup() // takes a snapshot; if that fails, an older one may exist
-	disk := machine.Of(p.machine).Disk.(interface{ Unwrap() *faultdisk.Disk }).Unwrap()
+	disk := p.disk()
 	var newest string
 	for _, file := range disk.Files() {
 		if filepath.Dir(file) == filepath.Join(dataDir, stateGroup) && filepath.Ext(file) == ".snap" {

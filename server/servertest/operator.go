@@ -196,6 +196,9 @@ func (c *cluster) rollOut(*host) {
 	}
 }
 
+// leaseTTL is how long the operator waits after a recovery or a restore, which may lose leases.
+const leaseTTL = 10 * time.Second
+
 // recoverIfLost recovers one member and adds the others again, if the cluster has lost a majority
 // of its disks.
 func (c *cluster) recoverIfLost() {
@@ -212,8 +215,8 @@ func (c *cluster) recoverIfLost() {
 		c.failf(ruleHealing, "the recovery fails: %v", err)
 		return
 	}
-	time.Sleep(10 * time.Second) // the TTL of the leases
-	c.load.forgetAcknowledged()
+	time.Sleep(leaseTTL)
+	c.load.forgetAcknowledged(0)
 	c.checker.history.Store(newHistory()) // an index can now get another command
 	c.voters, c.majorityLost = nil, false
 	for _, h := range others {
@@ -228,17 +231,25 @@ func (c *cluster) recoverIfLost() {
 }
 
 func (c *cluster) recoverDisk(h *host) error {
-	machine := c.world.Join(h.name)
-	defer func() { _ = machine.Close() }() // the error is always nil
 	for _, group := range groups() {
-		log, err := wal.Open(filepath.Join(dataDir, group), wal.Config{Machine: machine})
-		if err != nil {
+		err := c.withLog(h, group, func(log *wal.Log) error {
+			_, err := raft.Recover(log, raft.Membership{Voters: []string{h.name}})
 			return err
-		}
-		_, err = raft.Recover(log, raft.Membership{Voters: []string{h.name}})
-		if err := errors.Join(err, log.Close()); err != nil {
+		})
+		if err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// withLog calls f with the log of a group on a stopped host.
+func (c *cluster) withLog(h *host, group string, f func(log *wal.Log) error) error {
+	machine := c.world.Join(h.name)
+	defer func() { _ = machine.Close() }() // the error is always nil
+	log, err := wal.Open(filepath.Join(dataDir, group), wal.Config{Machine: machine})
+	if err != nil {
+		return err
+	}
+	return errors.Join(f(log), log.Close())
 }

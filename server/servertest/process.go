@@ -12,6 +12,8 @@ import (
 
 	"github.com/parley-go/parley/internal/adminapi"
 	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/faultdisk"
+	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )
@@ -59,6 +61,11 @@ func (p *process) leads() (led []string) {
 		}
 	}
 	return led
+}
+
+// disk returns the disk of the machine.
+func (p *process) disk() *faultdisk.Disk {
+	return machine.Of(p.machine).Disk.(interface{ Unwrap() *faultdisk.Disk }).Unwrap()
 }
 
 func (p *process) get(h http.Handler, path string) *httptest.ResponseRecorder {
@@ -109,13 +116,15 @@ func (p *process) complaints() (list []complaint) {
 }
 
 // backup returns a backup of the group "state" with all acknowledged writes.
-func (p *process) backup() ([]byte, error) {
+func (p *process) backup() ([]byte, error) { return p.backupOf(stateGroup) }
+
+func (p *process) backupOf(group string) ([]byte, error) {
 	var backup bytes.Buffer
 	err := p.call(10*time.Second, func(ctx context.Context, p *process) error {
-		if err := p.Server.Node.Barrier(ctx); err != nil {
+		if err := p.group(group).Barrier(ctx); err != nil {
 			return err
 		}
-		return p.Server.Node.Backup(ctx, &backup)
+		return p.group(group).Backup(ctx, &backup)
 	})
 	return backup.Bytes(), err
 }

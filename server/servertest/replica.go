@@ -27,6 +27,8 @@ type replica struct {
 	writing atomic.Bool            // a snapshot of the node is open, and a machine may allow only one
 	saved   atomic.Pointer[[]byte] // the latest snapshot of the node
 
+	resumed atomic.Pointer[chan struct{}] // snapshots of the node write nothing until it is closed; may be nil
+
 	// Only the methods of raft.StateMachine use these fields.
 	last      uint64 // the index of the last command: 0 for none, or unknownIndex
 	witness   witness
@@ -197,6 +199,7 @@ func (r *replica) Snapshot() (func(io.Writer) error, error) {
 	last := r.last
 	return func(w io.Writer) error {
 		defer r.writing.Store(false)
+		r.awaitResume()
 		var copied bytes.Buffer
 		if err := write(io.MultiWriter(w, &copied)); err != nil {
 			return err
@@ -206,6 +209,22 @@ func (r *replica) Snapshot() (func(io.Writer) error, error) {
 		r.saved.Store(&snapshot)
 		return nil
 	}, nil
+}
+
+// blockSnapshots makes the snapshots of the node hang until resume is called, or the process ends.
+func (r *replica) blockSnapshots() (resume func()) {
+	resumed := make(chan struct{})
+	r.resumed.Store(&resumed)
+	return func() { close(resumed) }
+}
+
+func (r *replica) awaitResume() {
+	if resumed := r.resumed.Load(); resumed != nil {
+		select {
+		case <-*resumed:
+		case <-r.host.Context().Done():
+		}
+	}
 }
 
 func (r *replica) lastSaved() []byte {

@@ -29,6 +29,10 @@ const (
 	ruleReplicas   rule = "invariant 8: the same commands give the same results and states, also after a snapshot"
 	ruleOwn        rule = "invariant 9: Do and Check of the service return no error"
 	ruleLog        rule = "invariant 10: Parley gives all nodes the same commands in the same order"
+
+	// These rules are for incidents.
+	ruleDanger     rule = "invariant 11: a node whose data is in danger says so"
+	ruleOneHistory rule = "invariant 12: two histories never mix, and the nodes that meet another one say so"
 )
 
 const (

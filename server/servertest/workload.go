@@ -170,11 +170,11 @@ func (l *workload) outcomes() (acknowledged, dropped []string) {
 	return slices.Clip(l.acknowledged), slices.Clip(l.dropped)
 }
 
-// forgetAcknowledged is for a recovery, which may lose acknowledged writes.
-func (l *workload) forgetAcknowledged() {
+// forgetAcknowledged is for a recovery or a restore, which may lose all but the first acknowledged writes.
+func (l *workload) forgetAcknowledged(keep int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.acknowledged, l.recovered = nil, true
+	l.acknowledged, l.recovered = slices.Clip(l.acknowledged[:keep]), true
 }
 
 // runJob runs the periodic job on one node. The job writes a key. It sets no deadline, as many
