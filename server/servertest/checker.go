@@ -56,6 +56,11 @@ func (k *checker) suspect(kind *atomic.Pointer[string], text string) {
 	}
 }
 
+func (k *checker) noteSlowSnapshot() {
+	k.slowSnapshots.Store(true)
+	k.log.omit("A snapshot takes virtual time, so the test compares states only at the end.")
+}
+
 // list returns the last few commands, one a line.
 func (k *checker) list(commands []command) string {
 	const limit = 6

@@ -29,6 +29,7 @@ func TestCorrectServicesPass(t *testing.T) {
 		{"binary", variant{encoding: "binary"}.start},
 		{"lock", variant{holdsLock: true}.start},
 		{"slow snapshots", variant{slowness: 100 * time.Millisecond, onlyKeys: true}.start},
+		{"snapshots that wait for Apply", startWaiting(waitForApply)},
 		{"impatient", startImpatient},
 		{"local results", startWithLocalResults},
 		{"durable", startDurable},

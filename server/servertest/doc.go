@@ -36,8 +36,8 @@
 //
 // With go test -v, a run logs the comparisons that it has left out:
 //
-//   - It compares states only at the end for a raft.DurableStateMachine, for a Snapshot that takes
-//     virtual time, and for restored machines if Restore changes the bytes of a state.
+//   - It compares states only at the end for a raft.DurableStateMachine, for a snapshot that takes
+//     virtual time or waits for Apply, and for restored machines if Restore changes the bytes of a state.
 //   - It ignores the order of bytes if Snapshot writes one state in different orders, as gob does
 //     with a map. Two values that have changed places then pass, so a Snapshot that sorts is tested
 //     better. A durable machine and a Snapshot that takes virtual time must sort.

@@ -30,7 +30,8 @@ func intercept(t *sim.Transport, checker *checker, history *history) *intercepto
 
 // Intercept is called by server.Start.
 func (i *interceptor) Intercept(s *server.Server, m raft.StateMachine, propose proposeFunc) (raft.StateMachine, proposeFunc) {
-	r := &replica{machine: m, propose: propose, host: i.machine, checker: i.checker, history: i.history}
+	r := newReplica(m, i.machine, i.checker, i.history)
+	r.propose = propose
 	if _, r.durable = m.(raft.DurableStateMachine); r.durable {
 		r.last = unknownIndex
 	}

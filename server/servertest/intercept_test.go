@@ -46,7 +46,7 @@ func TestFaultOfTheLogIsNotBlamedOnTheService(t *testing.T) {
 			k := newChecker(log)
 			defer k.close()
 			apply := func(name string, commands ...raft.Command) {
-				r := &replica{machine: &counter{}, host: w.Join(name), checker: k, history: k.history.Load()}
+				r := newReplica(&counter{}, w.Join(name), k, k.history.Load())
 				r.node.Store(&Node{})
 				for _, c := range commands {
 					require.NoError(w.T(), r.Apply([]raft.Command{c}))
@@ -67,7 +67,7 @@ func TestStatesMayDifferForAWhileWithoutDoAndCheck(t *testing.T) {
 			k := newChecker(log)
 			defer k.close()
 			for name, machine := range map[string]*counter{"n1": {n: 1}, "n2": {n: 2}} {
-				r := &replica{machine: machine, host: w.Join(name), checker: k, history: k.history.Load()}
+				r := newReplica(machine, w.Join(name), k, k.history.Load())
 				r.node.Store(node)
 				require.NoError(w.T(), r.Apply([]raft.Command{{Index: 1}}))
 			}
@@ -94,7 +94,7 @@ func TestChangeDuringASnapshotIsNotBlamedOnACommand(t *testing.T) {
 		log := &journal{elapsed: w.Elapsed}
 		k := newChecker(log)
 		defer k.close()
-		r := &replica{machine: &sweptCounter{counter{n: 1}}, host: w.Join("n1"), checker: k, history: k.history.Load()}
+		r := newReplica(&sweptCounter{counter{n: 1}}, w.Join("n1"), k, k.history.Load())
 		r.node.Store(&Node{})
 		require.NoError(w.T(), r.Apply([]raft.Command{{Index: 1}}))
 		require.False(w.T(), log.failed(), log.failure())
@@ -118,7 +118,7 @@ func TestStateMayChangeBetweenTwoSnapshotsWithoutDoAndCheck(t *testing.T) {
 			log := &journal{elapsed: w.Elapsed}
 			k := newChecker(log)
 			defer k.close()
-			r := &replica{machine: &tidyCounter{counter{n: 1}}, host: w.Join("n1"), checker: k, history: k.history.Load()}
+			r := newReplica(&tidyCounter{counter{n: 1}}, w.Join("n1"), k, k.history.Load())
 			r.node.Store(node)
 			require.NoError(w.T(), r.Apply([]raft.Command{{Index: 1}}))
 			require.Equal(w.T(), node.Check != nil, log.failed(), log.failure())
@@ -146,7 +146,7 @@ func TestRestoreIsCheckedOnlyAfterTheServiceHasStarted(t *testing.T) {
 		snapshot, err := statecheck.State(&counter{n: 1})
 		require.NoError(w.T(), err)
 		m := &watchedCounter{}
-		r := &replica{machine: m, host: w.Join("n1"), checker: k, history: k.history.Load()}
+		r := newReplica(m, w.Join("n1"), k, k.history.Load())
 		require.NoError(w.T(), r.Restore(bytes.NewReader(snapshot)))
 		require.Zero(w.T(), m.snapshots)
 

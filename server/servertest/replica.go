@@ -30,6 +30,7 @@ type replica struct {
 	resumed atomic.Pointer[chan struct{}] // snapshots of the node write nothing until it is closed; may be nil
 
 	// Only the methods of raft.StateMachine use these fields.
+	sampler   sampler
 	last      uint64 // the index of the last command: 0 for none, or unknownIndex
 	witness   witness
 	early     []command // applied before the service had started
@@ -38,6 +39,10 @@ type replica struct {
 	returned  [][]byte  // the results of batch, in the memory of the machine
 	after     []byte    // the state after batch, or nil
 	stateSize int       // of the latest sample
+}
+
+func newReplica(m raft.StateMachine, host *sim.Transport, k *checker, h *history) *replica {
+	return &replica{machine: m, host: host, checker: k, history: h, sampler: sampler{machine: m, checker: k}}
 }
 
 func (r *replica) name() string { return r.host.Local() }
@@ -154,7 +159,7 @@ func (r *replica) compareResults(batch []command) {
 
 func (r *replica) sameResult(a, b []byte) bool {
 	if r.canSnapshot() {
-		return r.checker.compare.Same(r.machine, a, b)
+		return r.checker.compare.Same(&r.sampler, a, b)
 	}
 	return statecheck.Similar(a, b)
 }
@@ -191,6 +196,7 @@ func (r *replica) isStrict() bool {
 
 // Snapshot implements raft.StateMachine.
 func (r *replica) Snapshot() (func(io.Writer) error, error) {
+	r.sampler.awaitAbandoned()
 	write, err := r.machine.Snapshot()
 	if err != nil {
 		return nil, err
@@ -236,6 +242,7 @@ func (r *replica) lastSaved() []byte {
 
 // Restore implements raft.StateMachine.
 func (r *replica) Restore(from io.Reader) error {
+	r.sampler.awaitAbandoned()
 	var copied bytes.Buffer
 	from = io.TeeReader(from, &copied)
 	wasEmpty := r.last == 0 && !r.witness.restored

@@ -2,6 +2,7 @@ package servertest
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"math/bits"
 	"time"
@@ -43,10 +44,9 @@ func (r *replica) state() []byte {
 		return nil
 	}
 	began := time.Now()
-	state, err := statecheck.State(r.machine)
+	state, err := statecheck.State(&r.sampler)
 	if time.Since(began) > 0 { // the tasks of the service may have changed the state meanwhile
-		r.checker.slowSnapshots.Store(true)
-		r.checker.log.omit("A snapshot takes virtual time, so the test compares states only at the end.")
+		r.checker.noteSlowSnapshot()
 		return nil
 	}
 	if err != nil {
@@ -67,7 +67,7 @@ func (r *replica) sampleAndApply(commands []raft.Command, batch []command) error
 	if before == nil {
 		return r.apply(commands, batch)
 	}
-	if r.after != nil && !r.checker.compare.Same(r.machine, r.after, before) {
+	if r.after != nil && !r.checker.compare.Same(&r.sampler, r.after, before) {
 		r.reportState("on %s, the state has changed without a command, after\n%s\n%s\n%s", r.name(), r.checker.list(r.batch),
 			r.checker.compare.Difference("after Apply", r.after, "later", before), statecheck.AskOutside)
 	}
@@ -95,7 +95,7 @@ func (r *replica) compareState(next uint64, state []byte) (isFirst bool) {
 		return false
 	}
 	first := r.history.addState(next, state, r.witness)
-	if r.checker.compare.Same(r.machine, first.state, state) {
+	if r.checker.compare.Same(&r.sampler, first.state, state) {
 		return len(first.seenBy) == 1
 	}
 	other := first.witness.node
@@ -135,7 +135,7 @@ func (r *replica) applyDuringSnapshot(commands []raft.Command, batch []command, 
 			data = append(data, commands[i].Data)
 		}
 	}
-	late, lateErr := statecheck.StateBefore(r.machine, yields, func() { err = r.apply(commands, batch) })
+	late, lateErr := statecheck.StateBefore(&r.sampler, yields, func() { err = r.apply(commands, batch) })
 	if err != nil {
 		return err
 	}
@@ -147,7 +147,11 @@ func (r *replica) applyDuringSnapshot(commands []raft.Command, batch []command, 
 	if r.after = r.state(); r.after == nil || data == nil {
 		return nil
 	}
-	if changed, err := statecheck.StateWithOtherData(r.machine, data...); err != nil || !statecheck.Similar(r.after, changed) {
+	changed, err := statecheck.StateWithOtherData(&r.sampler, data...)
+	if errors.Is(err, errSlowSample) {
+		return nil
+	}
+	if err != nil || !statecheck.Similar(r.after, changed) {
 		r.failf(ruleReplicas, "on %s, the state changes if the memory of a command is used again\n%s\n%s\n%s", r.name(), r.checker.list(batch),
 			r.checker.compare.Difference("before", r.after, "after", changed), statecheck.AskKeep)
 	}
@@ -163,7 +167,7 @@ func (r *replica) checkRestored(snapshot []byte, wasEmpty bool) {
 	if state == nil {
 		return
 	}
-	if k.compare.Same(r.machine, snapshot, state) {
+	if k.compare.Same(&r.sampler, snapshot, state) {
 		if wasEmpty {
 			k.exactRestore.Store(true)
 		}
