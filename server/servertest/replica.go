@@ -24,6 +24,7 @@ type replica struct {
 	history *history
 
 	node    atomic.Pointer[Node]   // nil until the service has started
+	busy    atomic.Bool            // the machine is in Apply
 	writing atomic.Bool            // a snapshot of the node is open, and a machine may allow only one
 	saved   atomic.Pointer[[]byte] // the latest snapshot of the node
 
@@ -111,6 +112,8 @@ func (r *replica) apply(commands []raft.Command, batch []command) error {
 	for i, c := range commands {
 		data[i] = c.Data
 	}
+	r.busy.Store(true)
+	defer r.busy.Store(false)
 	if err := r.machine.Apply(commands); err != nil {
 		return fmt.Errorf("%w\n%s\n%s", err, r.checker.list(batch), statecheck.AskRefusal)
 	}

@@ -84,7 +84,8 @@ func (c *cluster) checkNamed(f *fault, said survey) {
 	}
 }
 
-// checkReady checks that a member serves while it is ready.
+// checkReady checks that a member serves while it is ready. A member also stays ready while its
+// requests wait for a slow Apply, as raft.Node.CheckAvailable says.
 func (c *cluster) checkReady(h *host) {
 	var err error
 	for range 3 {
@@ -96,7 +97,7 @@ func (c *cluster) checkReady(h *host) {
 		if err == nil && c.majorityCanSave() {
 			err = p.call(requestTimeout, c.load.write)
 		}
-		if err == nil {
+		if err == nil || p.replica.busy.Load() {
 			return
 		}
 	}
@@ -105,8 +106,8 @@ func (c *cluster) checkReady(h *host) {
 	}
 }
 
-// majorityCanSave returns false if a write may need a disk that stalls or does not count. Ready
-// promises only fresh reads, for which such a member is enough.
+// majorityCanSave returns false if a write may need a disk that stalls or does not count. Readiness
+// needs only a majority that confirms the leader, for which such a member is enough.
 func (c *cluster) majorityCanSave() bool {
 	running := filter(c.members(), func(h *host) bool { return h.process() != nil })
 	saving := filter(running, func(h *host) bool { return !h.newDisk && !h.diskFaults.Stalled })
