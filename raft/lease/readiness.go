@@ -7,8 +7,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/semaphore"
-
 	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/raft"
@@ -19,18 +17,8 @@ import (
 type readiness struct {
 	check    func(ctx context.Context) error
 	interval time.Duration         // between two checks that fail
-	checking *semaphore.Weighted   // held during a check, which need not be safe for concurrent use
 	waiting  atomic.Int64          // calls of await
 	failure  atomic.Pointer[error] // of the latest check, while a goroutine waits
-}
-
-// checkOnce calls the check, which must not be nil.
-func (r *readiness) checkOnce(ctx context.Context) error {
-	if err := r.checking.Acquire(ctx, 1); err != nil {
-		return err
-	}
-	defer r.checking.Release(1)
-	return r.check(ctx)
 }
 
 // await waits until the check succeeds or ctx ends.
@@ -45,7 +33,7 @@ func (r *readiness) await(ctx context.Context) error {
 		}
 	}()
 	for {
-		err := r.checkOnce(ctx)
+		err := r.check(ctx)
 		if err == nil {
 			r.failure.Store(nil)
 			return nil
@@ -78,7 +66,7 @@ func (l *Leases) mayStartSlot(ctx context.Context) bool {
 	if status.Last == 0 || status.Membership.Contains(status.Node) {
 		return true
 	}
-	return l.readiness.checkOnce(ctx) == nil
+	return l.readiness.check(ctx) == nil
 }
 
 // awaitReadiness waits until the check succeeds, ctx ends, or the Leases are closed.
