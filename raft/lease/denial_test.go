@@ -45,7 +45,7 @@ func (w *world) connectDenied(nodes ...string) (*Leases, *deniedTransport) {
 	return w.connect("worker"), denied
 }
 
-func TestCallsReturnADenialOfAllNodes(t *testing.T) {
+func TestAcquireReturnsADenialOfAllNodes(t *testing.T) {
 	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
 		l, denied := w.connectDenied(group...)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -57,9 +57,6 @@ func TestCallsReturnADenialOfAllNodes(t *testing.T) {
 		_, errs["Acquire"] = l.Acquire(ctx, "x")
 		_, errs["TryAcquire"] = l.TryAcquire(ctx, "x")
 		_, errs["AcquireWithin"] = l.AcquireWithin(ctx, "x", time.Hour)
-		_, errs["Once"] = l.Once(ctx, "x", began, func(context.Context, time.Time, Token) error { return nil })
-		_, errs["List"] = l.List(ctx, "")
-		_, errs["Revoke"] = l.Revoke(ctx, "x", 1)
 		for call, err := range errs {
 			require.ErrorIs(t, err, transport.ErrDenied, call)
 		}
@@ -70,6 +67,52 @@ func TestCallsReturnADenialOfAllNodes(t *testing.T) {
 		require.Empty(t, l.Stats().DenialReason, "no call waits")
 		denied.denyAt()
 		w.acquire(l, "x").Release()
+	})
+}
+
+func TestOtherCallsOutlastADenial(t *testing.T) {
+	once := func(ctx context.Context, l *Leases) error {
+		_, err := l.Once(ctx, "job", time.Now(), func(context.Context, time.Time, Token) error { return nil })
+		return err
+	}
+	list := func(ctx context.Context, l *Leases) error {
+		_, err := l.List(ctx, "")
+		return err
+	}
+	revoke := func(ctx context.Context, l *Leases) error {
+		_, err := l.Revoke(ctx, "x", 1)
+		return err
+	}
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		l, denied := w.connectDenied()
+		for _, call := range []func(context.Context, *Leases) error{once, list, revoke} {
+			for _, lasts := range []time.Duration{200 * time.Millisecond, 2 * testTTL} {
+				denied.denyAt(group...)
+				time.AfterFunc(lasts, func() { denied.denyAt() })
+				require.NoError(t, call(t.Context(), l))
+			}
+			denied.denyAt(group...)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			err := call(ctx, l)
+			cancel()
+			require.ErrorIs(t, err, context.DeadlineExceeded)
+			require.ErrorContains(t, err, "permission denied by")
+		}
+	})
+}
+
+func TestOnceKeepsItsSlotInADenialWhileItWaitsForTheLease(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		l, denied := w.connectDenied()
+		other := w.acquire(w.of("a"), "job")
+		time.AfterFunc(testTTL, func() { denied.denyAt(group...) })
+		time.AfterFunc(3*testTTL, func() {
+			denied.denyAt()
+			other.Release()
+		})
+		ran, err := l.Once(t.Context(), "job", time.Now(), func(context.Context, time.Time, Token) error { return nil })
+		require.NoError(t, err)
+		require.True(t, ran)
 	})
 }
 
@@ -117,7 +160,8 @@ func TestLoopsOutlastADenial(t *testing.T) {
 
 			denied.denyAt()
 			time.Sleep(3 * time.Second)
-			require.Equal(t, []int64{50, 1, 1}, []int64{leading.Load(), slots.Load(), holders.Load()})
+			// Every runs the slot for which it has waited, and then the present one.
+			require.Equal(t, []int64{50, 2, 1}, []int64{leading.Load(), slots.Load(), holders.Load()})
 			require.Empty(t, l.Stats().DenialReason)
 			require.NoError(t, l.Close())
 			loops.Wait()

@@ -43,37 +43,13 @@ func (l *Leases) Every(ctx context.Context, name string, period time.Duration, j
 	waiting, cancel := l.untilClosed(ctx)
 	defer cancel()
 	for {
-		pause, err := l.runPresentSlot(ctx, s, job.markErrors())
-		var failed jobError
-		if errors.As(err, &failed) {
-			return failed.error
-		}
-		switch {
-		case errors.Is(err, errDenied):
-			s.waitFor("the group that stores the leases denies this node")
-			if !l.denials.pause(waiting) {
-				return contexterror.Of(waiting)
-			}
-		case err != nil:
+		pause, err := l.runPresentSlot(ctx, s, job)
+		if err != nil {
 			return err
-		case !l.slept(waiting, pause):
+		}
+		if !l.slept(waiting, pause) {
 			return contexterror.Of(waiting)
 		}
-	}
-}
-
-// A jobError is an error of a job. Every returns it, even if it is the denial of a call inside of the job.
-type jobError struct{ error }
-
-func (e jobError) Unwrap() error { return e.error }
-
-// markErrors returns a job whose errors are of the type jobError.
-func (job Job) markErrors() Job {
-	return func(ctx context.Context, slot time.Time, token Token) error {
-		if err := job(ctx, slot, token); err != nil {
-			return jobError{err}
-		}
-		return nil
 	}
 }
 
