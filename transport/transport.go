@@ -60,9 +60,10 @@ type Transport interface {
 	// Handlers run concurrently and may block. ctx ends at the caller's deadline, when the
 	// caller cancels, when the connection is lost, and when this Transport closes. h may
 	// change request, but must not use it after it has returned. The response is copied
-	// when h returns, so it may be part of request or of a buffer that h uses again. If h
-	// ends its goroutine (runtime.Goexit), the caller gets a *RemoteError. Panics are not
-	// recovered.
+	// when h returns, so it may be part of request or of a buffer that h uses again; but a
+	// Transport that has no memory for the copy may send it later, and then fails the call
+	// if the buffer has changed. If h ends its goroutine (runtime.Goexit), the caller gets a
+	// *RemoteError. Panics are not recovered.
 	//
 	// stop works as described for Receive.
 	Serve(service string, h func(ctx context.Context, from string, request []byte) ([]byte, error)) (stop func())

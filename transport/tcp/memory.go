@@ -96,11 +96,11 @@ func (a *memoryAccount) reserveBeyondShare(n int) bool {
 }
 
 // reserveCopy counts n bytes for the copy of a response that waits behind queued bytes, if they fit.
-// Queued and copied responses share the size of the budget, and a peer may hold as much as is free.
+// Queued and copied responses share the limit of the peer, which may hold as much as is free.
 // Copies take no room from requests.
 func (a *memoryAccount) reserveCopy(n, queued int64) bool {
 	own := queued + a.copied.Add(n)
-	free := a.budget.limit - a.budget.responses.Load() - a.budget.copied.Add(n)
+	free := a.limit() - a.budget.responses.Load() - a.budget.copied.Add(n)
 	if own <= guaranteedMemory || own <= free+n {
 		return true
 	}

@@ -116,6 +116,66 @@ func TestHandlerMayReuseItsBufferWithinTheSharesOfThePeers(t *testing.T) {
 	}
 }
 
+// A slowConn pauses after each large read.
+type slowConn struct {
+	net.Conn
+	pause time.Duration
+}
+
+func (c slowConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if n > 32<<10 {
+		time.Sleep(c.pause)
+	}
+	return n, err
+}
+
+func TestSlowClientsLeaveRoomForTheCopiesOfAMember(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 250 << 10
+		var network pipeNetwork
+		c := newCluster(t, plain)
+		start := func(name string, pause time.Duration) *tcp.Transport {
+			config := tcp.Config{MaxMessage: 256 << 10, MaxMemory: 16 << 20, KeepAlive: time.Hour}
+			config.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				conn, err := network.dial(ctx, addr)
+				return slowConn{conn, pause}, err
+			}
+			return c.join(name, network.attach(name, config))
+		}
+		node, member := start("node", 0), start("member", 10*time.Millisecond)
+		require.NoError(t, call(t, node, "member"))
+		fixed, buffer := make([]byte, size), make([]byte, size)
+		node.Serve("fixed", func(context.Context, string, []byte) ([]byte, error) {
+			time.Sleep(time.Millisecond)
+			return fixed, nil
+		})
+		node.Serve("reuse", func(_ context.Context, _ string, request []byte) ([]byte, error) {
+			time.Sleep(10 * time.Millisecond)
+			copy(buffer, request)
+			return buffer, nil
+		})
+		var callers sync.WaitGroup
+		for i := range 5 {
+			client := start(fmt.Sprint("client", i), time.Second)
+			for range 32 {
+				callers.Go(func() { _, _ = client.Call(t.Context(), "node", "fixed", nil) })
+			}
+			time.Sleep(10 * time.Millisecond)
+		}
+		for i := range 7 {
+			callers.Go(func() {
+				request := fmt.Append(nil, i)
+				response, err := member.Call(t.Context(), "node", "reuse", request)
+				assert.NoError(t, err)
+				assert.True(t, bytes.HasPrefix(response, request))
+			})
+			time.Sleep(100 * time.Microsecond)
+		}
+		callers.Wait()
+	})
+}
+
 // A gatedConn reads no large body until its gate is closed.
 type gatedConn struct {
 	net.Conn
