@@ -94,8 +94,11 @@ func (t *Transport) acceptStream(raw net.Conn) error {
 // acceptHello checks the hello of a node that has dialled, and makes the stream part of a
 // connection.
 func (t *Transport) acceptHello(sock *socket, h *hello) error {
-	if err := t.checkCluster(sock, h); err != nil {
-		return err
+	// A hello for another node may be for the former owner of this address, in any cluster.
+	if h.target == "" || h.target == t.name {
+		if err := t.checkCluster(sock, h); err != nil {
+			return err
+		}
 	}
 	if err := h.check(); err != nil {
 		return err

@@ -71,6 +71,19 @@ func TestForeignNodeLeavesTheMemberOfItsNameAlone(t *testing.T) {
 	})
 }
 
+// Both clusters are configured correctly, but one still dials a node that has gone.
+func TestAddressThatPassedToAnotherClusterMakesNoForeignNode(t *testing.T) {
+	withAndWithoutTLS(t, func(t *testing.T, c *cluster) {
+		a, successor := c.join("a", tcp.Config{Cluster: "orders"}), c.join("x", tcp.Config{Cluster: "billing"})
+		c.setAddress("gone", successor.Addr().String())
+		err := call(t, a, "gone")
+		require.ErrorIs(t, err, transport.ErrUnreachable)
+		require.ErrorContains(t, err, `"gone"`)
+		require.Empty(t, foreignNames(a))
+		require.Empty(t, foreignNames(successor))
+	})
+}
+
 func TestForeignNodesAreLimitedAndForgotten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var network pipeNetwork
