@@ -1,17 +1,14 @@
 package tcp
 
 import (
-	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 )
 
-// A CertificateStatus describes the certificate that a node shows to its peers. If the node has
-// another one for dialling, the dates say when both are valid, and the Problem may be of either.
+// A CertificateStatus describes the certificate that a node shows to its peers.
 type CertificateStatus struct {
 	// NotBefore and NotAfter say when the certificate is valid. They are zero if the node has none.
 	NotBefore, NotAfter time.Time
@@ -33,8 +30,9 @@ type CertificateStatus struct {
 // With Plaintext, the result is the zero value.
 //
 // Certificate calls GetConfigForClient and GetCertificate of Config.TLS with a ClientHelloInfo that
-// has only a ServerName. It calls GetClientCertificate in a handshake within the process, and verifies
-// the result for dialling. It does not call VerifyConnection or VerifyPeerCertificate.
+// has only a ServerName. It does not call GetClientCertificate, VerifyConnection or VerifyPeerCertificate.
+// It describes a separate certificate from GetClientCertificate only if the latest dial, within the last
+// minute, has used it outside of its dates or its key usage.
 func (t *Transport) Certificate() CertificateStatus {
 	if t.config.TLS == nil {
 		return CertificateStatus{}
@@ -54,67 +52,33 @@ func (t *Transport) Certificate() CertificateStatus {
 			certificates = []tls.Certificate{*certificate}
 		}
 	}
-	status := t.verifyCertificates(certificates, config)
-	status.ReloadError = reloadErrorOf(config, info)
-	return status
-}
-
-// verifyCertificates verifies the certificates for accepting, and the one for dialling.
-func (t *Transport) verifyCertificates(accepting []tls.Certificate, config *tls.Config) CertificateStatus {
-	if config.GetClientCertificate == nil {
-		return t.verifyCertificate(accepting, config, verifyBothUsages)
-	}
-	dialling, err := clientCertificate(config, t.config.HandshakeTimeout)
-	if err == nil && len(accepting) == 1 && slices.EqualFunc(accepting[0].Certificate, dialling.Certificate, bytes.Equal) {
-		return t.verifyCertificate(accepting, config, verifyBothUsages)
-	}
-	var client CertificateStatus
-	switch {
-	case err == nil:
-		client = t.verifyCertificate([]tls.Certificate{*dialling}, config, verifyForDialling)
-	case t.dials.Load() > 0 && hasSameAuthorities(config) && !errors.Is(err, errNotAsked):
-		// A node that only accepts needs no such certificate, and peers with other authorities
-		// ask for another one.
-		client.Problem = err
-	}
-	if client.Problem != nil {
-		client.Problem = fmt.Errorf("GetClientCertificate: %w", client.Problem)
-	}
-	return combineStatuses(t.verifyCertificate(accepting, config, verifyForAccepting), client)
-}
-
-// verifyCertificate verifies the first of certificates that permits the name of this node.
-func (t *Transport) verifyCertificate(certificates []tls.Certificate, config *tls.Config, verify chainVerifier) CertificateStatus {
 	chain, err := ownChain(certificates, t.name, t.config.VerifyName)
 	if chain == nil {
 		return CertificateStatus{Problem: err}
 	}
-	status := verifyOwnChain(chain, config, verify)
+	status := verifyOwnCertificates(chain, t.tls.dialled.Load(), config)
 	if err != nil {
 		status.Problem, status.WrongName = err, true
 	}
+	status.ReloadError = reloadErrorOf(config, info)
 	return status
 }
 
-// combineStatuses returns the first problem of two certificates, and the time in which both are valid.
-func combineStatuses(a, b CertificateStatus) CertificateStatus {
-	if a.Problem == nil {
-		a.Problem, a.WrongName = b.Problem, b.WrongName
+// verifyOwnCertificates verifies the chain for accepting, and the certificate of the latest dial,
+// which may be nil.
+func verifyOwnCertificates(chain []*x509.Certificate, dialled *clientCertificate, config *tls.Config) CertificateStatus {
+	if config.GetClientCertificate == nil || dialled != nil && dialled.isAlsoForAccepting(chain[0]) {
+		return verifyOwnChain(chain, config, verifyBothUsages)
 	}
-	if b.NotBefore.After(a.NotBefore) {
-		a.NotBefore = b.NotBefore
+	status := verifyOwnChain(chain, config, verifyForAccepting)
+	if status.Problem != nil || dialled == nil {
+		return status
 	}
-	a.NotAfter = earlierEnd(a.NotAfter, b.NotAfter)
-	a.AuthorityNotAfter = earlierEnd(a.AuthorityNotAfter, b.AuthorityNotAfter)
-	return a
-}
-
-// earlierEnd ignores a time that is zero, which means unknown.
-func earlierEnd(a, b time.Time) time.Time {
-	if a.IsZero() || !b.IsZero() && b.Before(a) {
-		return b
+	if err := dialled.problem(config); err != nil {
+		status.NotBefore, status.NotAfter = dialled.leaf.NotBefore, dialled.leaf.NotAfter
+		status.Problem = fmt.Errorf("GetClientCertificate: %w", err)
 	}
-	return a
+	return status
 }
 
 // ownChain parses the first of certificates that permits the name. If none does, it returns the
@@ -185,17 +149,6 @@ func verifyForAccepting(chain []*x509.Certificate, config *tls.Config, at time.T
 		return verifyChain(chain, config, x509.ExtKeyUsageServerAuth, at)
 	}
 	return verifyBothUsages(chain, config, at)
-}
-
-// verifyForDialling verifies a certificate that is only for dialling. If the peers may trust other
-// authorities than this node, only the dates of the certificate can fail the check.
-func verifyForDialling(chain []*x509.Certificate, config *tls.Config, at time.Time) ([][]*x509.Certificate, error) {
-	verified, err := verifyChain(chain, config, x509.ExtKeyUsageClientAuth, at)
-	isWithinDates := !at.Before(chain[0].NotBefore) && !at.After(chain[0].NotAfter)
-	if isWithinDates && !hasSameAuthorities(config) {
-		return verified, nil
-	}
-	return verified, err
 }
 
 // verifyBothUsages verifies a certificate for accepting and for dialling. If the node trusts other

@@ -1,68 +1,64 @@
 package tcp
 
 import (
-	"context"
-	"crypto/ed25519"
-	"crypto/rand"
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
-	"errors"
-	"fmt"
-	"net"
-	"sync"
+	"sync/atomic"
 	"time"
 )
 
-// errNotAsked means that a handshake ended before it asked for the client certificate.
-var errNotAsked = errors.New("GetClientCertificate was not called")
-
-// clientCertificate returns the result of config.GetClientCertificate. Only package tls can make a
-// complete argument for that function, because its context is not exported. So clientCertificate
-// begins a handshake over a pipe, which uses none of the node's keys and none of its other callbacks.
-func clientCertificate(config *tls.Config, timeout time.Duration) (*tls.Certificate, error) {
-	serverCertificate, err := temporaryCertificate()
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errNotAsked, err)
-	}
-	clientEnd, serverEnd := net.Pipe()
-	server := tls.Server(serverEnd, requireTLS13(&tls.Config{
-		Certificates: []tls.Certificate{serverCertificate},
-		ClientAuth:   tls.RequireAndVerifyClientCert,
-		ClientCAs:    authorities(config, x509.ExtKeyUsageClientAuth),
-	}))
-	var serving sync.WaitGroup
-	defer serving.Wait()
-	defer clientEnd.Close()
-	serving.Go(func() {
-		_ = server.Handshake() // fails, because the client stops
-		_ = serverEnd.Close()
-	})
-
-	var certificate *tls.Certificate
-	err = errNotAsked
-	client := tls.Client(clientEnd, requireTLS13(&tls.Config{
-		InsecureSkipVerify: true, // the other end is the server above
-		GetClientCertificate: func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			certificate, err = config.GetClientCertificate(request)
-			return nil, errors.New("the rest of the handshake is not needed")
-		},
-	}))
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
-	defer cancel()
-	_ = client.HandshakeContext(ctx) // always fails; err has the result
-	if err == nil && (certificate == nil || len(certificate.Certificate) == 0) {
-		return nil, errors.New("this node has no certificate for dialling")
-	}
-	return certificate, err
+// A clientCertificate is what GetClientCertificate has returned in a dial. The function may return
+// another one by now, and peers may trust other authorities for it than this node does.
+type clientCertificate struct {
+	leaf   *x509.Certificate
+	date   time.Time   // of the dial, by the clock of the TLS configuration
+	used   time.Time   // of the dial, for durations
+	shared atomic.Bool // GetCertificate has returned it, too
 }
 
-// temporaryCertificate returns a self-signed certificate with a new key.
-func temporaryCertificate() (tls.Certificate, error) {
-	public, private, err := ed25519.GenerateKey(rand.Reader)
-	if err != nil {
-		return tls.Certificate{}, err
+// recordClientCertificate makes a handshake with c store the result of its GetClientCertificate.
+func (s tlsSource) recordClientCertificate(c *tls.Config) {
+	get := c.GetClientCertificate
+	if get == nil {
+		return
 	}
-	template := new(x509.Certificate)
-	der, err := x509.CreateCertificate(rand.Reader, template, template, public, private)
-	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: private}, err
+	c.GetClientCertificate = func(request *tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		certificate, err := get(request)
+		if err != nil || certificate == nil || len(certificate.Certificate) == 0 {
+			return certificate, err // the dial fails, and reports why
+		}
+		if leaf, err := x509.ParseCertificate(bytes.Clone(certificate.Certificate[0])); err == nil {
+			s.dialled.Store(&clientCertificate{leaf: leaf, date: c.Time(), used: time.Now()})
+		}
+		return certificate, nil
+	}
+}
+
+// isAlsoForAccepting reports whether the node has one certificate for both usages. It remembers that
+// until the next dial, so that a renewed certificate is verified for both as well.
+func (c *clientCertificate) isAlsoForAccepting(accepting *x509.Certificate) bool {
+	if c.leaf.Equal(accepting) {
+		c.shared.Store(true)
+	}
+	return c.shared.Load()
+}
+
+// problem returns an error if the dial was recent, and the certificate was unusable then and still is.
+func (c *clientCertificate) problem(config *tls.Config) error {
+	if time.Since(c.used) >= keepPeer {
+		return nil
+	}
+	chain := []*x509.Certificate{c.leaf}
+	if _, err := verifyClientLeaf(chain, config, c.date); err == nil {
+		return nil
+	}
+	return verifyOwnChain(chain, config, verifyClientLeaf).Problem
+}
+
+// verifyClientLeaf is a chainVerifier that checks only the dates and the key usage of the leaf.
+func verifyClientLeaf(chain []*x509.Certificate, _ *tls.Config, at time.Time) ([][]*x509.Certificate, error) {
+	itself := x509.NewCertPool()
+	itself.AddCert(chain[0])
+	return chain[0].Verify(x509.VerifyOptions{Roots: itself, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageClientAuth}, CurrentTime: at})
 }

@@ -7,6 +7,8 @@ import (
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"errors"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -63,17 +65,13 @@ func TestEachCertificateIsVerifiedForItsOwnUsage(t *testing.T) {
 		}
 		for name, test := range map[string]struct {
 			accepting, dialling *tls.Certificate
-			ends                time.Duration
 			problem             string
 		}{
-			"dialling ends first":  {issue("a", server, 90), issue("a", client, 9), 9 * day, ""},
-			"accepting ends first": {issue("a", server, 9), issue("a", client, 90), 9 * day, ""},
-			"dialling has ended":   {issue("a", server, 9), issue("a", client, -1), -day, "GetClientCertificate: the certificate of this node expired"},
-			"accepting has ended":  {issue("a", server, -1), issue("a", client, 9), -day, "the certificate of this node expired"},
-			"two for accepting":    {issue("a", server, 9), issue("a", server, 9), 9 * day, "incompatible key usage"},
-			"two for dialling":     {issue("a", client, 9), issue("a", client, 9), 9 * day, "incompatible key usage"},
-			"another node's":       {issue("a", server, 9), issue("c", client, 9), 9 * day, "does not carry the node name"},
-			"none for dialling":    {issue("a", server, 9), nil, 9 * day, "no certificate for dialling"},
+			"both are valid":      {issue("a", server, 90), issue("a", client, 90), ""},
+			"dialling has ended":  {issue("a", server, 9), issue("a", client, -1), "GetClientCertificate: the certificate of this node expired"},
+			"accepting has ended": {issue("a", server, -1), issue("a", client, 9), "the certificate of this node expired"},
+			"two for accepting":   {issue("a", server, 9), issue("a", server, 9), "incompatible key usage"},
+			"two for dialling":    {issue("a", client, 9), issue("a", client, 9), "incompatible key usage"},
 		} {
 			var network pipeNetwork
 			c := newCluster(t, mutualTLS)
@@ -81,9 +79,7 @@ func TestEachCertificateIsVerifiedForItsOwnUsage(t *testing.T) {
 			b := c.join("b", network.attach("b", tcp.Config{TLS: twoCertificates(authority, issue("b", server, 9), issue("b", client, 9))}))
 			err := errors.Join(call(t, a, "b"), call(t, b, "a"))
 			status := a.Certificate()
-			require.WithinDuration(t, time.Now().Add(test.ends), status.NotAfter, time.Minute, name)
-			require.Equal(t, authority.Leaf.NotAfter, status.AuthorityNotAfter, name)
-			require.Equal(t, name == "another node's", status.WrongName, name)
+			require.Equal(t, strings.HasSuffix(name, "has ended"), status.NotAfter.Before(time.Now()), name)
 			if test.problem == "" {
 				require.NoError(t, errors.Join(err, status.Problem), name)
 			} else {
@@ -120,4 +116,78 @@ func TestClientCertificateOfAnAuthorityThatOnlyPeersKnow(t *testing.T) {
 		require.NoError(t, errors.Join(call(t, a, "b"), call(t, b, "a")))
 		require.NoError(t, a.Certificate().Problem)
 	}
+}
+
+// The worker accepts no connections, so it sets no ClientCAs.
+func TestWorkerWithACertificateOfTheClientAuthority(t *testing.T) {
+	const server, client = x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth
+	servers, clients := signCertificate(t, nil, "servers", x509.ExtKeyUsageAny, day), signCertificate(t, nil, "clients", x509.ExtKeyUsageAny, day)
+	c := newCluster(t, mutualTLS)
+	config := twoCertificates(servers, signCertificate(t, servers, "a", server, day), nil)
+	config.ClientCAs = poolOf(clients)
+	c.join("a", tcp.Config{TLS: config})
+	config = twoCertificates(servers, signCertificate(t, servers, "worker", server, day), signCertificate(t, clients, "worker", client, day))
+	worker := c.listen("worker", tcp.Config{TLS: config})
+	require.NoError(t, call(t, worker, "a"))
+	require.NoError(t, worker.Certificate().Problem)
+}
+
+// A renewingNode has certificates that a test can replace. Its peer is the node "b".
+type renewingNode struct {
+	*tcp.Transport
+	authority           *tls.Certificate
+	accepting, dialling atomic.Pointer[tls.Certificate]
+	requests            atomic.Int64 // calls of GetClientCertificate
+}
+
+func startRenewingNode(t *testing.T) *renewingNode {
+	n := &renewingNode{authority: signCertificate(t, nil, "authority", x509.ExtKeyUsageAny, 1000*day)}
+	n.accepting.Store(signCertificate(t, n.authority, "a", x509.ExtKeyUsageAny, 90*day))
+	network, c := new(pipeNetwork), newCluster(t, mutualTLS)
+	ofPeer := signCertificate(t, n.authority, "b", x509.ExtKeyUsageAny, 90*day)
+	c.join("b", network.attach("b", tcp.Config{TLS: twoCertificates(n.authority, ofPeer, ofPeer)}))
+	n.Transport = c.join("a", network.attach("a", tcp.Config{TLS: &tls.Config{
+		RootCAs:        poolOf(n.authority),
+		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return n.accepting.Load(), nil },
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			n.requests.Add(1)
+			return n.dialling.Load(), nil
+		},
+	}}))
+	return n
+}
+
+func TestCertificateDoesNotCallGetClientCertificate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := startRenewingNode(t)
+		require.NoError(t, a.Certificate().Problem)
+		require.Zero(t, a.requests.Load())
+	})
+}
+
+func TestClientCertificateThatMayHaveBeenRenewedIsNoProblem(t *testing.T) {
+	for _, lasts := range []time.Duration{10 * time.Second, -time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			a := startRenewingNode(t)
+			a.dialling.Store(signCertificate(t, a.authority, "a", x509.ExtKeyUsageClientAuth, lasts))
+			require.Equal(t, lasts < 0, call(t, a.Transport, "b") != nil)
+			time.Sleep(30 * time.Second)
+			require.Equal(t, lasts < 0, a.Certificate().Problem != nil)
+			time.Sleep(time.Minute)
+			require.NoError(t, a.Certificate().Problem)
+			require.Equal(t, a.accepting.Load().Leaf.NotAfter, a.Certificate().NotAfter)
+		})
+	}
+}
+
+func TestRenewedCertificateForBothUsagesIsVerifiedForBoth(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := startRenewingNode(t)
+		a.dialling.Store(a.accepting.Load())
+		require.NoError(t, call(t, a.Transport, "b"))
+		require.NoError(t, a.Certificate().Problem)
+		a.accepting.Store(signCertificate(t, a.authority, "a", x509.ExtKeyUsageServerAuth, day))
+		a.dialling.Store(a.accepting.Load())
+		require.ErrorContains(t, a.Certificate().Problem, "incompatible key usage")
+	})
 }
