@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/codec"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/internal/peer"
 	"github.com/parley-go/parley/transport"
@@ -63,11 +65,30 @@ type mixedTransport struct {
 }
 
 func (m *mixedTransport) Call(ctx context.Context, to, service string, body []byte) ([]byte, error) {
-	var q peer.Request
-	if q.Decode(body) == nil && q.GroupID != 0 && m.refuseGroupID.CompareAndSwap(true, false) {
-		return peer.AppendResponse(nil, nil, peer.Refused(raft.ErrVersion)), nil
+	if err := decodeAsRelease4(body); err != nil && m.refuseGroupID.CompareAndSwap(true, false) {
+		if !errors.Is(err, raft.ErrVersion) {
+			return nil, err
+		}
+		return peer.AppendResponse(nil, nil, peer.Refused(err)), nil
 	}
 	return m.Transport.Call(ctx, to, service, body)
+}
+
+// decodeAsRelease4 returns the error of release 4 for the start of a request. That release reads the
+// name of the group before it checks the op.
+func decodeAsRelease4(body []byte) error {
+	var op byte
+	var group []byte
+	c := codec.Decoder(body[1:]) // after the version
+	codec.Byte(c, &op)
+	codec.Bytes(c, &group)
+	switch {
+	case c.Failed() || len(group) > peer.MaxGroup:
+		return peer.ErrMalformed
+	case op > byte(peer.OpReport):
+		return raft.ErrVersion
+	}
+	return nil
 }
 
 func (m *mixedTransport) Send(to, service string, body []byte) error {

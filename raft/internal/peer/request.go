@@ -23,7 +23,7 @@ const (
 
 	lastOp = OpReport
 
-	// withGroupID is added to the op of a request whose GroupID follows the op.
+	// withGroupID is added to the op of a request whose GroupID follows the Group.
 	withGroupID op = 1 << 7
 )
 
@@ -56,11 +56,11 @@ func (q *Request) fields(c *codec.Codec) {
 	}
 	codec.Byte(c, &first)
 	q.Op = first &^ withGroupID
-	if first&withGroupID != 0 {
-		codec.Fixed(c, &q.GroupID)
-	}
 	codec.Bytes(c, &q.Group)
 	c.Require(len(q.Group) <= MaxGroup)
+	if first&withGroupID != 0 { // older releases refuse the op only if they can read Group
+		codec.Fixed(c, &q.GroupID)
+	}
 	switch q.Op {
 	case OpPropose:
 		codec.Byte(c, &q.Kind)
