@@ -3,6 +3,8 @@ package raft_test
 import (
 	"bytes"
 	"context"
+	"errors"
+	"sync"
 	"testing"
 	"time"
 
@@ -40,6 +42,40 @@ func TestShutdownFailsNoCommand(t *testing.T) {
 			}
 			g.requireNoFailureSince(0)
 		})
+	})
+}
+
+// The learner hears of the next leader a second late, and sends commands to the old one until then.
+func TestShutdownWaitsForLateCommands(t *testing.T) {
+	simulate(t, tenMillisecondRTT, raft.Config{Voters: abc, Learners: []string{"d"}}, func(t *testing.T, s *simulatedGroup) {
+		s.start("a", "b", "c", "d")
+		learner := s.nodes["d"]
+		s.propose("first")
+		s.pass(2 * time.Second)
+		leader := s.leader()
+		name := leader.Status().Node
+		for _, other := range abc {
+			if other != name {
+				s.Hold(other, "d")
+				time.AfterFunc(time.Second, func() { s.Release(other, "d") })
+			}
+		}
+		ctx, cancel := timeout(s, time.Minute)
+		defer cancel()
+		must(learner.Propose(ctx, []byte("second")))
+		failures := make([]error, 20)
+		var callers sync.WaitGroup
+		for i := range failures {
+			callers.Go(func() {
+				time.Sleep(time.Duration(100+7*i) * time.Millisecond)
+				_, failures[i] = learner.Propose(ctx, []byte("late"))
+			})
+		}
+		require.NoError(t, leader.Shutdown(ctx))
+		s.Cut("d", name) // the machine is switched off, so nothing refuses a call
+		s.Crash(name)
+		callers.Wait()
+		require.NoError(t, errors.Join(failures...))
 	})
 }
 
