@@ -93,3 +93,160 @@ func TestOnlyVoterTakesASnapshotForNewNodes(t *testing.T) {
 		})
 	}
 }
+
+type snapshotMethod func() (func(io.Writer) error, error)
+
+func writeNothing() (func(io.Writer) error, error) {
+	return func(io.Writer) error { return nil }, nil
+}
+
+// A stubbedRecorder is a recorder whose program never needs a snapshot.
+type stubbedRecorder struct {
+	recorder
+	snapshot snapshotMethod
+}
+
+func (s *stubbedRecorder) Snapshot() (func(io.Writer) error, error) { return s.snapshot() }
+func (s *stubbedRecorder) Restore(io.Reader) error                  { return nil }
+
+// startPair starts the only voter a, and the node b that waits to be added.
+func startPair(w *sim.World, config raft.Config, first, second raft.StateMachine) (a, b *raft.Node) {
+	config.Transport, config.StateMachine, config.Voters = w.Join("a"), first, abc[:1]
+	a = must(raft.Start(config))
+	b = must(raft.Start(raft.Config{Transport: w.Join("b"), Storage: raft.NewMemoryStorage(), StateMachine: second}))
+	return a, b
+}
+
+func TestStubOfSnapshotLosesNoCommand(t *testing.T) {
+	for name, test := range map[string]struct {
+		snapshot snapshotMethod
+		warning  string
+	}{
+		"empty": {writeNothing, ""},
+		"nil":   {func() (func(io.Writer) error, error) { return nil, nil }, "nil pointer"},
+		"panic": {func() (func(io.Writer) error, error) { panic("unimplemented") }, "panic: unimplemented"},
+		"panic of the function": {func() (func(io.Writer) error, error) {
+			return func(w io.Writer) error {
+				must(w.Write([]byte("half")))
+				panic("unimplemented")
+			}, nil
+		}, "panic: unimplemented"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var log bytes.Buffer
+			sim.Run(t, noFaults, func(w *sim.World) {
+				t, ctx, disk := w.T(), w.T().Context(), raft.NewMemoryStorage()
+				added := &stubbedRecorder{snapshot: test.snapshot}
+				a, b := startPair(w, raft.Config{Storage: disk, Logger: logTo(&log)}, &stubbedRecorder{snapshot: test.snapshot}, added)
+				defer a.Close()
+				defer b.Close()
+				must(a.Propose(ctx, []byte("x")))
+				require.NoError(t, a.AddLearner(ctx, "b"))
+				require.NoError(t, b.Barrier(ctx))
+				require.Equal(t, []string{"x"}, added.applied())
+				require.NoError(t, a.Status().SnapshotFailure)
+
+				w.Crash("a")
+				require.NoError(t, a.Close())
+				restarted := &stubbedRecorder{snapshot: test.snapshot}
+				w.Restart("a", func(tr *sim.Transport) {
+					a = must(raft.Start(raft.Config{Transport: tr, Storage: disk.Clone(), StateMachine: restarted}))
+				})
+				defer a.Close()
+				require.NoError(t, a.Barrier(ctx))
+				require.Equal(t, []string{"x"}, restarted.applied())
+			})
+			require.Contains(t, log.String(), test.warning)
+			require.Equal(t, test.warning != "", bytes.Contains(log.Bytes(), []byte("added without a snapshot")))
+			require.Equal(t, test.warning != "", bytes.Contains(log.Bytes(), []byte("snapshot failed")))
+		})
+	}
+}
+
+// A machine without data may write nothing, and its log must still be compacted.
+func TestOnlyTheSnapshotForNewNodesIsDiscardedIfEmpty(t *testing.T) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t, ctx, disk := w.T(), w.T().Context(), raft.NewMemoryStorage()
+		a, b := startPair(w, raft.Config{Storage: disk, SnapshotEntries: 20}, &stubbedRecorder{snapshot: writeNothing}, &recorder{})
+		defer a.Close()
+		defer b.Close()
+		propose := func() {
+			for range 10 {
+				must(a.Propose(ctx, nil))
+			}
+			w.Wait()
+		}
+		snapshotIndex := func() uint64 { return must(disk.Clone().Load()).Snapshot.Index }
+		propose()
+		require.NoError(t, a.AddLearner(ctx, "b"))
+		require.Zero(t, snapshotIndex())
+		propose()
+		require.EqualValues(t, 20, snapshotIndex(), "the discarded snapshot does not postpone this one")
+		require.NoError(t, a.Snapshot(ctx))
+		require.Greater(t, snapshotIndex(), uint64(20))
+	})
+}
+
+// A stubbedTable is a DurableStateMachine whose snapshots are empty.
+type stubbedTable struct{ *watchedTable }
+
+func (stubbedTable) Snapshot() (func(io.Writer) error, error) { return writeNothing() }
+
+func TestDurableStateReachesANewNode(t *testing.T) {
+	for name, stubbed := range map[string]bool{"in the snapshot": false, "in the log": true} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, noFaults, func(w *sim.World) {
+				t, ctx, table, added := w.T(), w.T().Context(), newWatchedTable(), newWatchedTable()
+				var machine raft.DurableStateMachine = stubbedTable{table}
+				if !stubbed {
+					machine, table.last = table, 40
+				}
+				a, b := startPair(w, raft.Config{Storage: raft.NewMemoryStorage()}, machine, added)
+				defer a.Close()
+				defer b.Close()
+				must(must(a.NewSession(ctx)).Propose(ctx, nil))
+				require.NoError(t, a.AddVoter(ctx, "b"))
+				require.NoError(t, b.Barrier(ctx))
+				w.Wait()
+				require.Equal(t, table.last, added.last)
+				require.Equal(t, stubbed, len(table.results) == 1, "only a saved snapshot leads to a checkpoint")
+			})
+		})
+	}
+}
+
+func TestLateFailureOfTheSnapshotForNewNodes(t *testing.T) {
+	for name, test := range map[string]struct {
+		piece    []byte // is written each second
+		attempts int    // of AddVoter
+	}{
+		"after the change":     {nil, 1},
+		"during the next call": {[]byte{1}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, noFaults, func(w *sim.World) {
+				t := w.T()
+				write := func(w io.Writer) error {
+					for range 8 {
+						time.Sleep(time.Second)
+						must(w.Write(test.piece))
+					}
+					return errNoState
+				}
+				machine := &stubbedRecorder{snapshot: func() (func(io.Writer) error, error) { return write, nil }}
+				a, b := startPair(w, raft.Config{Storage: raft.NewMemoryStorage()}, machine, &recorder{})
+				defer a.Close()
+				defer b.Close()
+				require.NoError(t, a.Ready(t.Context()))
+				for i := range test.attempts {
+					ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+					err := a.AddVoter(ctx, "b")
+					cancel()
+					require.Equal(t, i == test.attempts-1, err == nil, "%v", err)
+				}
+				time.Sleep(10 * time.Second)
+				require.NoError(t, a.Status().SnapshotFailure)
+			})
+		})
+	}
+}

@@ -24,6 +24,7 @@ type applier struct {
 	snapshot        backgroundWork
 	snapshotDue     bool         // to repeat a snapshot that has failed
 	snapshotCallers []chan error // callers of Node.Snapshot that wait for the next snapshot
+	first           firstSnapshot
 
 	// Used only by the goroutine.
 	waiters  []*waiters.Waiter // for entries of the batch
@@ -33,7 +34,7 @@ type applier struct {
 // mustTakeSnapshot reports whether a snapshot is due, or has callers of Node.Snapshot. While
 // another snapshot is being written, they wait, because it may lack the latest commands.
 func (a *applier) mustTakeSnapshot() bool {
-	return (a.snapshotDue || len(a.snapshotCallers) > 0) && !a.snapshot.running
+	return (a.snapshotDue || a.first.due || len(a.snapshotCallers) > 0) && !a.snapshot.running
 }
 
 // failSnapshotCallers returns an error to the callers of Node.Snapshot. The caller holds

@@ -1,8 +1,11 @@
 package raft
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"slices"
 	"time"
@@ -20,7 +23,38 @@ type firstSnapshotWait struct {
 	next      Membership
 	idleLimit time.Duration // for a snapshot without progress
 	began     time.Duration
-	requested bool // this wait has asked for a snapshot
+}
+
+// A firstSnapshot is the request of a firstSnapshotWait to the applier. Unless the log or a caller
+// needs that snapshot too, it is optional: its failure is no failure of the node.
+type firstSnapshot struct {
+	due     bool
+	failure error // stays until a wait has seen it, because the wait that has asked may have ended
+}
+
+var errEmptySnapshot = errors.New("it has written nothing")
+
+// trySnapshot calls the Snapshot method of a machine for an optional snapshot. That method may be a
+// stub, if the program never needs a snapshot. So a panic becomes an error, and so does a snapshot
+// without data, which must not replace the log. The meter counts what write writes.
+func trySnapshot(machine StateMachine, meter *progressMeter) (write func(io.Writer) error, err error) {
+	defer recoverAsError(&err)
+	writeState, err := machine.Snapshot()
+	return func(w io.Writer) (err error) {
+		defer recoverAsError(&err)
+		err = writeState(w)
+		if err == nil && meter.written.Load() == 0 {
+			return errEmptySnapshot
+		}
+		return err
+	}, err
+}
+
+// recoverAsError stores a panic in err. It must be deferred.
+func recoverAsError(err *error) {
+	if cause := recover(); cause != nil {
+		*err = fmt.Errorf("panic: %v", cause)
+	}
 }
 
 // waitForFirstSnapshot returns nil when the change to a membership may begin. If ctx ends before,
@@ -54,19 +88,21 @@ func (r *replica) advanceFirstSnapshot(w *firstSnapshotWait) (done bool) {
 		idle = meter.idleTime(now)
 		limit += time.Duration(meter.written.Load()/slowDiskRate) * time.Second // to sync these bytes
 	}
-	cause := work.failure
+	first := &r.applier.first
+	cause := cmp.Or(work.failure, first.failure)
+	first.failure = nil
+	if errors.Is(cause, errEmptySnapshot) {
+		return true // the machine has no data for the new nodes
+	}
 	if cause == nil && idle >= limit {
 		cause = fmt.Errorf("it has made no progress for %v", idle.Round(time.Millisecond))
 	}
 	if cause != nil {
 		r.log.add(slog.LevelWarn, "nodes are added without a snapshot, so they lack any data from before the first start", slog.Any("error", cause))
-		if w.requested {
-			work.failure = nil // the log needs no snapshot yet, so the node does not repeat it
-		}
 		return true
 	}
 	if !work.running && r.applier.index > 0 {
-		r.applier.snapshotDue, w.requested = true, true
+		first.due = true
 	}
 	return false
 }

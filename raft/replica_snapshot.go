@@ -21,11 +21,12 @@ func (r *replica) takeSnapshot() {
 	now := r.lock()
 	busy := a.snapshot.running || r.closed
 	info := r.core.SnapshotInfo(a.index)
+	optional := a.first.due && !a.snapshotDue && len(a.snapshotCallers) == 0
 	var callers []chan error
 	if !busy {
 		a.snapshot.begin(now)
 		r.background.snapshot.begin(now)
-		a.snapshotDue = false
+		a.snapshotDue, a.first = false, firstSnapshot{}
 		callers, a.snapshotCallers = a.snapshotCallers, nil
 		r.workers.Add(1)
 	}
@@ -33,20 +34,19 @@ func (r *replica) takeSnapshot() {
 	if busy {
 		return
 	}
-	r.machine.resetSnapshotCount()
 	started := false
 	defer func() {
 		if !started { // StateMachine.Snapshot has panicked or called runtime.Goexit
-			r.finishSnapshot(info, errors.New("raft: the state machine returned no snapshot"), callers)
+			r.finishSnapshot(info, errors.New("raft: the state machine returned no snapshot"), callers, optional)
 			r.workers.Done()
 		}
 	}()
-	write, err := r.config.StateMachine.Snapshot()
+	write, err := r.snapshotState(optional)
 	table := r.machine.sessions.Append(nil)
 	started = true
 	go func() {
 		defer r.workers.Done()
-		defer func() { r.finishSnapshot(info, err, callers) }()
+		defer func() { r.finishSnapshot(info, err, callers, optional) }()
 		if err == nil {
 			err = errors.New("raft: the state machine ended the goroutine that writes the snapshot")
 			err = r.machine.writeSnapshot(r.requestContext, info, table, func(w io.Writer) error {
@@ -56,14 +56,28 @@ func (r *replica) takeSnapshot() {
 	}()
 }
 
+// snapshotState calls StateMachine.Snapshot. An optional snapshot may be discarded, so it does not
+// postpone the next regular one.
+func (r *replica) snapshotState(optional bool) (write func(io.Writer) error, err error) {
+	if optional {
+		return trySnapshot(r.config.StateMachine, &r.background.snapshot)
+	}
+	r.machine.resetSnapshotCount()
+	return r.config.StateMachine.Snapshot()
+}
+
 // finishSnapshot logs the result of a snapshot, and returns it to the callers of
 // Node.Snapshot. If there is no error, it removes old entries from the log.
-func (r *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan error) {
+func (r *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan error, optional bool) {
 	now := r.lock()
 	defer r.flushAndUnlock(now, nil)
 	work, failure := &r.applier.snapshot, err
 	if r.closed || r.config.DisableSnapshots && work.failure == nil {
 		failure = nil // only the callers have wanted this snapshot, and they get the error
+	}
+	if optional {
+		r.applier.first.failure = err
+		failure = nil // the log needs no snapshot yet, so the node does not repeat it
 	}
 	work.finish(now, r.config.Election, failure)
 	r.background.snapshot.end()
@@ -71,7 +85,7 @@ func (r *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan er
 		c <- err
 	}
 	switch {
-	case r.closed || r.failure != nil:
+	case r.closed || r.failure != nil || errors.Is(err, errEmptySnapshot):
 	case err != nil:
 		r.log.add(slog.LevelWarn, "snapshot failed", slog.Uint64("index", info.Index), slog.Any("error", err))
 	default:

@@ -15,6 +15,9 @@ import "io"
 // Data that a machine has before the first Start is in no log entry. To replicate it, start
 // the node as the only member, and add the other nodes later. They get the data in a snapshot: see
 // Node.Reconfigure. With Config.DisableSnapshots, call Node.Ready and Node.Snapshot first.
+//
+// So even a short log can lead to a snapshot. If Snapshot writes data but Restore is only a stub,
+// set Config.DisableSnapshots.
 type StateMachine interface {
 	// Apply applies the commands in order, and may set the Result of each. If it returns
 	// an error, the node stops, because its state may differ from that of the other
