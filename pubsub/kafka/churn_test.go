@@ -101,7 +101,7 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 		Backoff: retry.Constant(time.Duration(random.IntN(3000)) * time.Millisecond), Grace: time.Duration(random.IntN(2)) * time.Second,
 	}
 	l.work = time.Duration(group.Concurrent) * 40 * time.Millisecond
-	opts := []kgo.Opt{kgo.FetchMaxPartitionBytes(int32(1 + random.IntN(2000))), kgo.FetchMaxWait(2 * time.Second)}
+	opts := []kgo.Opt{kgo.FetchMaxPartitionBytes(int32(1 + random.IntN(2000)))}
 	c.fetchDelay.Store(int64(5+random.IntN(20)) * int64(time.Millisecond))
 	if random.IntN(4) == 0 {
 		opts = append(opts, kgo.Balancers(kgo.RangeBalancer())) // revokes all partitions in each rebalance

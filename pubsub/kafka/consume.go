@@ -32,7 +32,8 @@ import (
 // opts configure the client. Consume refuses those that choose what to consume, how to be a member
 // of the group, or how to produce unsafely. It always reads with kgo.ReadCommitted, and replaces
 // kgo.WithContext, kgo.SessionTimeout, kgo.HeartbeatInterval and kgo.RebalanceTimeout. It fetches
-// less than kgo.FetchMaxBytes allows if its memory requires that.
+// less than kgo.FetchMaxBytes allows if its memory requires that. So that no partition waits long for
+// its turn, it limits kgo.FetchMaxWait to 500 ms, and ignores kgo.ConsumePreferringLagFn.
 func Consume(ctx context.Context, topic string, group pubsub.Group, handle pubsub.Handler, opts ...kgo.Opt) error {
 	s, err := newSettings(topic, group, handle, opts)
 	if err != nil {
@@ -56,9 +57,10 @@ func DeadLetterTopic(topic, group string) string { return topic + "." + group + 
 // settings are the checked arguments of Consume.
 type settings struct {
 	pubsub.Group
-	topic  string
-	handle pubsub.Handler
-	opts   []kgo.Opt
+	topic     string
+	handle    pubsub.Handler
+	opts      []kgo.Opt
+	fetchWait time.Duration // what opts say
 }
 
 // Kafka's limit for the name of a topic, and its default minimum of the session timeout.
@@ -84,7 +86,8 @@ func newSettings(topic string, group pubsub.Group, handle pubsub.Handler, opts [
 	case topic == "" || len(topic) > longestTopic:
 		return s, fmt.Errorf("%w: topic name of %d bytes: must have 1 to %d, to leave room in the name of the dead-letter topic", pubsub.ErrInvalid, len(topic), longestTopic)
 	}
-	return s, checkOptions(opts)
+	s.fetchWait, err = checkOptions(opts)
+	return s, err
 }
 
 // session returns how long Kafka waits for a silent member before it gives its partitions to others.

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/pubsub"
@@ -84,6 +86,100 @@ func TestStoppedPartitionsLeaveMemoryForTheOthers(t *testing.T) {
 		settle()
 		require.Equal(t, numbers(1, 299), p.sortedNumbers())
 	})
+}
+
+// stopPartitions lets the partitions from 2 on stop behind a postponed key, one after the other.
+// The first three get 40 MiB each, and the others 6 MiB.
+func (c *cluster) stopPartitions(n int32) {
+	for i := range n {
+		records := 60
+		if i < 3 {
+			records = 400
+		}
+		c.produceTo(2+i, padded(numbered(0, records, 1), 100<<10)...)
+		settle()
+	}
+}
+
+// Partition 0 is healthy, and its handlers need 2.5 s. Partition 1 is quiet, so Kafka holds each
+// fetch that lacks partition 0.
+func TestStoppedPartitionsDoNotSlowTheOthers(t *testing.T) {
+	const stopped, records = 6, 2000
+	inCluster(t, 2+stopped, func(t *testing.T, c *cluster) {
+		p := c.start(pubsub.Group{Concurrent: 16}, func(ctx context.Context, m pubsub.Message) error {
+			if id, _ := Split(m.Offset); id != 0 {
+				return pubsub.Postpone(nil, 24*time.Hour)
+			}
+			return wait.Sleep(ctx, 20*time.Millisecond)
+		})
+		c.stopPartitions(stopped)
+		producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+		require.NoError(t, producer.ProduceSync(t.Context(), padded(numbered(0, records, records), 10<<10)...).FirstErr())
+		time.Sleep(5 * time.Second)
+		require.Equal(t, records, len(p.numbers()))
+	}, kfake.Ports(19092))
+}
+
+// Each partition gets a part of the reserve before it stops, and keeps that.
+func TestPartitionsThatStopOneAfterTheOtherFitTheReserve(t *testing.T) {
+	const stopped = 30
+	inCluster(t, 2+stopped, func(t *testing.T, c *cluster) {
+		p := c.start(pubsub.Group{}, postponing(isZero))
+		c.stopPartitions(stopped)
+		require.Less(t, p.unsettledBytes(), memoryBudget+reserveBytes+stopped<<20)
+	}, kfake.Ports(19092))
+}
+
+// The records take more than the budget, and their handlers are only slow.
+func TestSlowHandlersOfLargeRecordsAreNoProblem(t *testing.T) {
+	const partitions, records = 8, 16
+	inCluster(t, partitions, func(t *testing.T, c *cluster) {
+		for id := range int32(partitions) {
+			c.produceTo(id, padded(numbered(0, records, records), 900<<10)...)
+		}
+		p := c.start(pubsub.Group{Concurrent: 256}, working(20*time.Second, always))
+		for len(p.numbers()) < partitions*records {
+			time.Sleep(time.Second)
+			require.NoError(t, p.Err())
+			require.False(t, p.Status().WindowFull)
+		}
+	})
+}
+
+// A resumed partition waits for the running fetch.
+func TestTheWaitOfAFetchIsLimited(t *testing.T) {
+	for given, want := range map[time.Duration]int32{5 * time.Second: 500, 100 * time.Millisecond: 100} {
+		inCluster(t, 1, func(t *testing.T, c *cluster) {
+			var millis atomic.Int32
+			c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
+				c.KeepControl()
+				millis.Store(request.(*kmsg.FetchRequest).MaxWaitMillis)
+				return nil, nil, false
+			})
+			c.start(pubsub.Group{}, nil, kgo.FetchMaxWait(given))
+			settle()
+			require.Equal(t, want, millis.Load())
+		})
+	}
+}
+
+// In a fetch session, kfake serves the partitions that have just had records first, unlike Kafka.
+func TestAQuietPartitionHasItsTurnBesideABacklog(t *testing.T) {
+	inCluster(t, 3, func(t *testing.T, c *cluster) {
+		const records = 500
+		for id := range int32(2) {
+			c.produceTo(id, padded(numbered(1, records, records), 100<<10)...)
+		}
+		c.fetchDelay.Store(int64(100 * time.Millisecond))
+		p := c.start(pubsub.Group{Concurrent: 64}, nil, kgo.DisableFetchSessions(), kgo.ConsumePreferringLagFn(kgo.PreferLagAt(10)))
+		for len(p.numbers()) == 0 {
+			time.Sleep(10 * time.Millisecond)
+		}
+		c.produceTo(2, padded(numbered(0, 1, 1), 900<<10)...)
+		settle()
+		require.Len(t, p.numbers(), 2*records+1)
+		require.Less(t, slices.Index(p.numbers(), 0), records/2)
+	}, kfake.Ports(19092))
 }
 
 func padded(records []*kgo.Record, size int) []*kgo.Record {

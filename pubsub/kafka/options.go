@@ -14,6 +14,9 @@ import (
 	"github.com/parley-go/parley/pubsub"
 )
 
+// maxFetchWait limits kgo.FetchMaxWait, because a resumed partition waits for the running fetch.
+const maxFetchWait = 500 * time.Millisecond
+
 // refusedOptions has the reason for each option that Consume cannot work with. constant: a table.
 var refusedOptions = []struct {
 	names  []string
@@ -28,18 +31,18 @@ var refusedOptions = []struct {
 	{[]string{"TransactionalID", "ManualFlushing", "DefaultProduceTopicAlways", "RequiredAcks"}, "dead letters could be lost"},
 }
 
-// checkOptions returns an ErrInvalid for the refusedOptions. Options are opaque, so it compares
-// two clients that cannot connect: one with the options, and one without.
-func checkOptions(opts []kgo.Opt) error {
+// checkOptions returns the kgo.FetchMaxWait, or an ErrInvalid for the refusedOptions. Options are
+// opaque, so it compares two clients that cannot connect: one with the options, and one without.
+func checkOptions(opts []kgo.Opt) (fetchWait time.Duration, _ error) {
 	if slices.Contains(opts, nil) {
-		return fmt.Errorf("%w: an option is nil", pubsub.ErrInvalid)
+		return 0, fmt.Errorf("%w: an option is nil", pubsub.ErrInvalid)
 	}
 	offline := []kgo.Opt{
 		kgo.Dialer(func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }),
 	}
 	plain, err := kgo.NewClient(offline...)
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer plain.Close()
 	for _, opt := range opts {
@@ -50,7 +53,7 @@ func checkOptions(opts []kgo.Opt) error {
 	}
 	given, err := kgo.NewClient(offline...)
 	if err != nil { // without a group, the client also refuses the callbacks for partitions, and automatic commits
-		return fmt.Errorf("%w: options, checked without the group and the commits that Consume manages: %w", pubsub.ErrInvalid, err)
+		return 0, fmt.Errorf("%w: options, checked without the group and the commits that Consume manages: %w", pubsub.ErrInvalid, err)
 	}
 	defer given.Close()
 	var errs []error
@@ -61,15 +64,15 @@ func checkOptions(opts []kgo.Opt) error {
 			}
 		}
 	}
-	return errors.Join(errs...)
+	fetchWait, _ = given.OptValue(kgo.FetchMaxWait).(time.Duration)
+	return fetchWait, errors.Join(errs...)
 }
 
 // clientOptions returns the options of the caller between those that they may replace, and those
 // that the guarantees depend on. The client ends with ctx.
 func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
 	defaults := []kgo.Opt{
-		kgo.FetchMaxWait(500 * time.Millisecond), // a resumed partition waits for the running fetch
-		kgo.RequestRetries(1000),                 // so that heartbeats are retried for a whole session
+		kgo.RequestRetries(1000), // so that heartbeats are retried for a whole session
 		kgo.ProducerLinger(0),
 		kgo.ProducerBatchMaxBytes(maxUnsettledBytes), // the topic decides how large a dead letter may be
 	}
@@ -81,6 +84,8 @@ func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
 		kgo.SessionTimeout(m.session()),
 		kgo.HeartbeatInterval(time.Second),
 		kgo.RebalanceTimeout(m.session() + min(m.Grace, 24*time.Hour) + time.Minute),
+		kgo.FetchMaxWait(min(m.fetchWait, maxFetchWait)),
+		kgo.ConsumePreferringLagFn(nil), // a backlog would fill each response, and starve a quiet partition
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.KeepControlRecords(), // a commit must pass the marker at the end of a transaction
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

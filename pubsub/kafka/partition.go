@@ -45,6 +45,7 @@ type partition struct {
 
 	version, committed uint64 // they differ if the checkpoint has changed since the last commit
 	paused, leaving    bool
+	isStuck            bool // at the latest division of the budget, its records had long waited behind a failed head
 }
 
 // A keyQueue has the unsettled records of a key. The first is the head.
@@ -232,6 +233,16 @@ func (p *partition) nextHead() (head *record) {
 		head = p.reach()
 	}
 	return head
+}
+
+// hasFailedHead reports whether a handler has failed on an unsettled record, or has postponed it.
+func (p *partition) hasFailedHead() bool {
+	for _, r := range p.heads {
+		if r.hasFailed {
+			return true
+		}
+	}
+	return false
 }
 
 // unread returns the first offset that may have a record which is not fetched.

@@ -37,7 +37,8 @@ type window struct {
 	expectedSince time.Time      // it outlasts the joins after errors
 	leftOut       map[int32]bool // the partitions for which Group.Start is unknown
 	unusedBytes   int            // of the memoryBudget
-	backlogs      int            // how many partitions may have records to fetch
+	stuckBytes    int            // of the partitions that are stuck
+	backlogs      int            // how many of the others may have records to fetch
 
 	memberID  string          // under which the partitions were assigned
 	confirmed time.Time       // when the latest successful commit was sent

@@ -12,6 +12,9 @@ import (
 // partitions therefore pause first, and leave room for the others.
 const (
 	memoryBudget = 96 << 20
+	// reserveBytes is how much of the memory of stuck partitions the others get on top of the budget.
+	// They must read ahead, because a resumed partition waits for the running fetch.
+	reserveBytes = 64 << 20
 	// minShare is what a partition may have in any case, so that none starves.
 	minShare = 256 << 10
 	// The memory that the records of one response should take is between these.
@@ -20,11 +23,19 @@ const (
 )
 
 // share returns the size of all records of a partition at which its fetching pauses.
-func (w *window) share() int { return max(w.unusedBytes, minShare) }
+func (w *window) share(p *partition) int {
+	if p.isStuck {
+		return max(w.unusedBytes, minShare)
+	}
+	return max(w.unusedBytes, w.readAhead())
+}
+
+// fetchable returns the memory that is left for the partitions that are not stuck.
+func (w *window) fetchable() int { return w.unusedBytes + min(w.stuckBytes, reserveBytes) }
 
 // readAhead returns the size of the fetched records of a partition at which its fetching pauses.
 func (w *window) readAhead() int {
-	return min(max(w.unusedBytes/max(2*w.backlogs, 8), minShare), maxFetchedBytes)
+	return min(max(w.fetchable()/max(2*w.backlogs, 8), minShare), maxFetchedBytes)
 }
 
 // divideBudget pauses and resumes the partitions. It returns how much a response may bring. Each
@@ -33,14 +44,20 @@ func (w *window) divideBudget(brokers int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.updatePauses()
-	return min(max(w.unusedBytes/max(2*brokers, 4), minResponseBytes), maxResponseBytes)
+	return min(max(w.fetchable()/max(2*brokers, 4), minResponseBytes), maxResponseBytes)
 }
 
 func (w *window) updatePauses() {
-	w.unusedBytes, w.backlogs = memoryBudget, 0
+	now := time.Now()
+	w.unusedBytes, w.stuckBytes, w.backlogs = memoryBudget, 0, 0
 	for _, p := range w.order {
 		w.unusedBytes -= p.size()
-		isNew := p.logEnd == 0 && time.Since(p.fetchedAt) < time.Second // its first fetch will tell
+		p.isStuck = p.size() >= minShare && now.Sub(p.movedAt) >= stuckAfter && p.hasFailedHead()
+		if p.isStuck {
+			w.stuckBytes += p.size()
+			continue
+		}
+		isNew := p.logEnd == 0 && now.Sub(p.fetchedAt) < time.Second // its first fetch will tell
 		if isNew || p.fetchedBytes > minShare || max(p.unread(), p.logStart) < p.logEnd {
 			w.backlogs++
 		}
@@ -55,7 +72,7 @@ func (w *window) updatePause(p *partition) {
 	if p.paused {
 		readAhead /= 2
 	}
-	pause := p.fetchedBytes > readAhead || p.size() >= w.share() || time.Until(p.fetchAgainAt) > 0
+	pause := p.fetchedBytes > readAhead || p.size() >= w.share(p) || time.Until(p.fetchAgainAt) > 0
 	if pause != p.paused {
 		p.paused, p.behindSince = pause, time.Time{}
 		w.setPause(p.id, pause)

@@ -65,7 +65,8 @@ func (w *window) noteKey(s *pubsub.Status, q *keyQueue) int {
 	return behind
 }
 
-// isStopped reports whether a partition is full and settles nothing. A busy one is often full.
+// isStopped reports whether a partition is full and settles nothing. A busy one is often full,
+// and the records of slow handlers can take its whole share.
 func (w *window) isStopped(p *partition, now time.Time) bool {
 	if now.Sub(p.movedAt) < stuckAfter {
 		return false
@@ -73,7 +74,7 @@ func (w *window) isStopped(p *partition, now time.Time) bool {
 	if len(p.fetched) > 0 {
 		return p.isFull()
 	}
-	return len(p.ready) == 0 && p.size() >= w.share() && p.unread() < p.logEnd
+	return len(p.ready) == 0 && p.size() >= w.share(p) && p.unread() < p.logEnd && p.hasFailedHead()
 }
 
 // stoppedPartitions returns an error that names the first stopped partition and its limit, or nil.
