@@ -106,16 +106,19 @@ func TestWindowAlsoLimitsTheRecordsOfAnEarlierOwner(t *testing.T) {
 	})
 }
 
+// The oldest member joins again after its handlers, when the slow one has learned what to give up.
+// It then waits for the answer to that join.
 func TestAConsumerThatStopsDuringARebalanceLeaves(t *testing.T) {
 	inCluster(t, 6, func(t *testing.T, c *cluster) {
 		group := pubsub.Group{Concurrent: 8, Grace: 30 * time.Second, Lease: time.Minute}
-		oldest := c.start(group, nil)
+		oldest := c.start(group, working(5*time.Second, always))
 		settle()
 		c.start(group, working(time.Hour, always))
 		settle()
 		for id := range int32(6) {
 			c.produceTo(id, numbered(0, 1, 1)...)
 		}
+		time.Sleep(time.Second) // the handlers begin
 		c.start(group, nil)
 		settle()
 		require.Equal(t, "PreparingRebalance", c.GroupInfo(groupName).State)
