@@ -32,7 +32,6 @@ const (
 	groupMarker = ".group"
 	tombstone   = "-deleted" // follows the extension of the marker
 
-	lockName       = "lock"
 	messagesDir    = ".messages"
 	journalDir     = ".journal"
 	deadLettersDir = ".dead"
@@ -208,7 +207,7 @@ func (d directory) deleteAll() error {
 
 // lockDirectory keeps other Logs and repairs out of the directory of a log.
 func lockDirectory(fsys disk.FS, dir string) (io.Closer, error) {
-	lock, err := fsys.Lock(filepath.Join(dir, lockName))
+	lock, err := fsys.Lock(filepath.Join(dir, "lock"))
 	if errors.Is(err, disk.ErrLocked) {
 		return nil, fmt.Errorf("%w: another Log has opened %s", ErrLocked, dir)
 	} else if err != nil {

@@ -33,15 +33,20 @@ func spaceError(log *pubsub.Log) error {
 	return err
 }
 
-func TestTopicWithoutItsNewestFileDoesNotOpen(t *testing.T) {
+func TestTopicOpensAfterACopyHasReplacedItsNewestFile(t *testing.T) {
 	withTwoFiles(t, func(t *testing.T, log *pubsub.Log, files *faultdisk.Disk, config pubsub.LogConfig) {
-		files.RemoveAll("/queue/mail.messages/0000000000000002.wal")
+		const newest = "/queue/mail.messages/0000000000000002.wal"
+		data, err := files.ReadFile(newest)
+		require.NoError(t, err)
+		files.RemoveAll(newest)
+		files.WriteFile(newest, data)
+		require.ErrorIs(t, spaceError(log), fs.ErrNotExist, "the copy would not get the next message")
 		require.NoError(t, log.Close())
-		log, err := pubsub.OpenLog("/queue", config)
+		log, err = pubsub.OpenLog("/queue", config)
 		require.NoError(t, err)
 		defer log.Close()
 		_, err = log.Append(t.Context(), "mail", "", nil)
-		require.ErrorIs(t, err, pubsub.ErrCorrupt)
+		require.NoError(t, err)
 	})
 }
 
@@ -58,11 +63,11 @@ func TestLostFileIsReportedUntilItsTopicIsDeleted(t *testing.T) {
 	}
 }
 
-func TestNewTopicDoesNotBringBackADeletedDirectory(t *testing.T) {
+func TestLossIsStillReportedAfterANewTopicHasCreatedTheDirectory(t *testing.T) {
 	withTwoFiles(t, func(t *testing.T, log *pubsub.Log, files *faultdisk.Disk, _ pubsub.LogConfig) {
 		files.RemoveAll("/queue")
 		_, err := log.Append(t.Context(), "other", "", nil)
-		require.ErrorContains(t, err, "/queue was deleted")
-		require.Empty(t, files.Files())
+		require.NoError(t, err)
+		require.ErrorContains(t, spaceError(log), "mail.messages/0000000000000001.wal was deleted")
 	})
 }

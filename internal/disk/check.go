@@ -1,7 +1,6 @@
 package disk
 
 import (
-	"cmp"
 	"errors"
 	"hash/crc32"
 	"maps"
@@ -13,65 +12,88 @@ import (
 
 // A trackedFile is a file that a store needs after a restart.
 type trackedFile struct {
-	id   ID
-	size atomic.Int64
-	head uint32      // CRC of the first bytes
-	open atomic.Bool // for writing
-
-	anyFile bool        // may have the name
-	wasLost atomic.Bool // so it may have a blocker
+	id      ID
+	anyFile bool                        // may have the name
+	written atomic.Pointer[writtenFile] // nil unless OpenWrite has it open
+	closed  atomic.Pointer[sample]      // nil while the file is open, or if it could not be read
 }
 
-// headSize is the number of bytes by which a closed file is recognized if its ID has changed.
-const headSize = 512
+// A sample is what a copy of a closed file must have in common with it.
+type sample struct {
+	size   int64
+	offset int64
+	crc    uint32 // of up to sampleSize bytes at offset
+}
 
-// A writtenFile is a tracked file that is open for writing.
+const sampleSize = 512
+
+func takeSample(f File, offset int64) (sample, error) {
+	size, err := f.Size()
+	if err != nil {
+		return sample{}, err
+	}
+	data := make([]byte, min(max(size-offset, 0), sampleSize))
+	if len(data) > 0 {
+		err = ReadFull(f, data, offset)
+	}
+	return sample{size: size, offset: offset, crc: crc32.ChecksumIEEE(data)}, err
+}
+
+func (w *Watched) readSample(name string, offset int64) (sample, error) {
+	f, err := w.Open(name)
+	if err != nil {
+		return sample{}, err
+	}
+	s, err := takeSample(f, offset)
+	return s, errors.Join(err, f.Close())
+}
+
+// A writtenFile is a tracked file that is open for writing. Writes must not overlap.
 type writtenFile struct {
 	File
 	tracked     *trackedFile
-	countsLinks bool // some file systems say of every file that it has no name
+	countsLinks bool  // some file systems say of every file that it has no name
+	lastWrite   int64 // its offset
 }
 
-func (f writtenFile) Unlinked() bool { return f.countsLinks && f.File.Unlinked() }
+func (f *writtenFile) Unlinked() bool { return f.countsLinks && f.File.Unlinked() }
 
-func (f writtenFile) Allocate(size int64) error {
-	err := f.File.Allocate(size)
-	if now, sizeErr := f.Size(); sizeErr == nil {
-		f.tracked.size.Store(now)
+func (f *writtenFile) WriteAt(p []byte, offset int64) (int, error) {
+	f.lastWrite = offset
+	return f.File.WriteAt(p, offset)
+}
+
+// Close takes the sample from the last write, which a copy that was made too early lacks.
+func (f *writtenFile) Close() error {
+	if s, err := takeSample(f.File, f.lastWrite); err == nil {
+		f.tracked.closed.Store(&s)
 	}
-	return err
-}
-
-func (f writtenFile) Close() error {
-	f.tracked.open.Store(false)
+	f.tracked.written.Store(nil)
 	return f.File.Close()
 }
 
 // Track makes Check look at a file that no longer changes, until it is renamed or removed. It does
 // nothing unless fsys is a *Watched.
-func Track(fsys FS, name string) error {
+func Track(fsys FS, name string) {
 	w, ok := fsys.(*Watched)
 	if !ok {
-		return nil
+		return
 	}
-	tracked, err := w.describeClosed(name)
-	if err == nil {
-		w.swap(name, tracked)
+	tracked := w.describe(name)
+	if s, err := w.readSample(name, 0); err == nil {
+		tracked.closed.Store(&s)
 	}
-	return err
+	w.swap(name, tracked)
 }
 
 // TrackName is like Track for a file that is written without w. If the file stays open, Check
 // verifies that the name leads to it. Otherwise Check verifies only that the name exists.
-func (w *Watched) TrackName(name string, staysOpen bool) error {
-	info, err := at(w, w.FS.Stat, name)
-	if err != nil {
-		return err
+func (w *Watched) TrackName(name string, staysOpen bool) {
+	tracked := &trackedFile{anyFile: true}
+	if staysOpen {
+		tracked = w.describe(name)
 	}
-	tracked := &trackedFile{id: info.ID, anyFile: !staysOpen}
-	tracked.open.Store(staysOpen)
 	w.swap(name, tracked)
-	return nil
 }
 
 // Ignore undoes Track.
@@ -94,36 +116,15 @@ func (w *Watched) swap(name string, tracked *trackedFile) (before *trackedFile) 
 	return before
 }
 
-func (w *Watched) describeClosed(name string) (*trackedFile, error) {
-	f, err := w.Open(name)
-	if err != nil {
-		return nil, err
-	}
-	tracked, err := w.describe(name, f)
-	return tracked, errors.Join(err, f.Close())
+// describe never fails, because tracking must not fail an operation of the store.
+func (w *Watched) describe(name string) *trackedFile {
+	info, err := w.FS.Stat(w.resolve(name))
+	return &trackedFile{id: info.ID, anyFile: err != nil}
 }
 
-func (w *Watched) describe(name string, f File) (*trackedFile, error) {
-	info, err := at(w, w.FS.Stat, name)
-	if err != nil {
-		return nil, err
-	}
-	head := make([]byte, min(info.Size, headSize))
-	if err := ReadFull(f, head, 0); err != nil {
-		return nil, err
-	}
-	tracked := &trackedFile{id: info.ID, head: crc32.ChecksumIEEE(head)}
-	tracked.size.Store(info.Size)
-	return tracked, nil
-}
-
-// Check returns ErrLost if the directory or a tracked file was deleted, moved or replaced. A copy
-// may take the place of a closed file. Other errors mean that Check could not find out.
-//
-// A log that has lost its last file looks like a shorter log. So if a file that is open for writing
-// is lost, and earlier files remain, Check creates an empty file with the name of its successor.
-// The log cannot be opened with that blocker. The real successor replaces it, and Check removes it
-// if the lost file returns.
+// Check returns ErrLost if no directory is at the path, or if a tracked file was deleted, moved or
+// replaced. A complete copy may take the place of a closed file. Other errors mean that Check could
+// not find out. Check changes nothing on the disk.
 func (w *Watched) Check() error {
 	base, err := w.Locate("")
 	if err != nil {
@@ -149,31 +150,18 @@ const (
 	manyFilesPause = 10 * time.Second
 )
 
-func (w *Watched) checkFiles(base string, files map[string]*trackedFile) (first error) {
+func (w *Watched) checkFiles(base string, files map[string]*trackedFile) error {
 	for _, name := range slices.Sorted(maps.Keys(files)) {
-		tracked := files[name]
-		err := w.checkFile(base, name, tracked)
-		if !w.isTracked(name, tracked) { // the store itself has taken the name
-			continue
+		err := w.checkFile(base, name, files[name])
+		if err != nil && w.isTracked(name, files[name]) { // else the store itself has taken the name
+			return err
 		}
-		if tracked.open.Load() {
-			err = errors.Join(err, w.updateBlocker(name, tracked, err))
-		}
-		first = cmp.Or(first, err)
 	}
-	return first
+	return nil
 }
 
-// End must be called before the store closes its files. It creates the blockers that Check would
-// create. Afterwards Check ignores all files, because another store may open the directory.
+// End makes Check ignore all files, because another store may open the directory.
 func (w *Watched) End() {
-	w.mu.Lock()
-	maps.DeleteFunc(w.files, func(_ string, tracked *trackedFile) bool { return !tracked.open.Load() })
-	w.checkedAt = time.Time{}
-	w.mu.Unlock()
-	_ = w.Check() // the data is not in more danger by Close, so that succeeds
-	w.renaming.Lock()
-	defer w.renaming.Unlock()
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	clear(w.files)
@@ -186,69 +174,22 @@ func (w *Watched) isTracked(name string, tracked *trackedFile) bool {
 }
 
 func (w *Watched) checkFile(base, name string, tracked *trackedFile) error {
-	open := tracked.open.Load()
+	want := tracked.closed.Load()
 	info, err := w.FS.Stat(filepath.Join(base, name))
 	switch {
 	case isMissing(err):
 		return Lost(name)
 	case err != nil:
 		return err
-	case tracked.anyFile, info.ID == tracked.id && (open || info.Size == tracked.size.Load()):
+	case tracked.anyFile, info.ID == tracked.id && (want == nil || info.Size == want.size):
 		return nil
-	case open || info.Size != tracked.size.Load():
+	case want == nil:
 		return Lost(name)
 	}
 	// This may be a copy. Also, some file systems give a closed file a new ID at any time.
-	found, err := w.describeClosed(name)
-	if err == nil && found.head != tracked.head {
+	found, err := w.readSample(name, want.offset)
+	if err == nil && found != *want {
 		return Lost(name)
 	}
 	return err
-}
-
-// updateBlocker creates or removes the blocker for an open file. state is the result of checkFile.
-func (w *Watched) updateBlocker(name string, tracked *trackedFile, state error) error {
-	if state == nil && !tracked.wasLost.Load() {
-		return nil // without waiting for Rename
-	}
-	tracked.wasLost.Store(true)
-	w.renaming.Lock()
-	defer w.renaming.Unlock()
-	blocker, exists := w.blockers[name]
-	switch {
-	case !w.isTracked(name, tracked):
-		return nil
-	case exists && state == nil:
-		if err := w.Remove(blocker); err != nil && !WasMissing(err) {
-			return err
-		}
-		delete(w.blockers, name)
-		return w.SyncDir(filepath.Dir(name))
-	case !exists && errors.Is(state, ErrLost):
-		return w.createBlocker(name)
-	}
-	return nil
-}
-
-func (w *Watched) createBlocker(name string) error {
-	dir, blocker := filepath.Dir(name), w.successor(name)
-	names, err := w.List(dir)
-	if err != nil && !isMissing(err) {
-		return err
-	}
-	sameKind := func(other string) bool { return filepath.Ext(other) == filepath.Ext(name) }
-	if blocker == "" || !slices.ContainsFunc(names, sameKind) || slices.Contains(names, filepath.Base(blocker)) {
-		return nil
-	}
-	f, err := w.Create(blocker)
-	if err != nil {
-		return err
-	}
-	w.blockers[name] = blocker
-	return errors.Join(f.Close(), w.SyncDir(dir))
-}
-
-// forgetBlocker notes that a file of the store has this name now. The caller holds renaming.
-func (w *Watched) forgetBlocker(name string) {
-	maps.DeleteFunc(w.blockers, func(_, blocker string) bool { return blocker == name })
 }

@@ -16,11 +16,10 @@ import (
 func watchFiles(t *testing.T, n int) (*faultdisk.Disk, *disk.Watched) {
 	d := faultdisk.New(1)
 	require.NoError(t, d.MakeDir("/dir"))
-	w, err := disk.Watch(d, "/dir/lock", func(string) string { return "" })
-	require.NoError(t, err)
+	w := disk.Watch(d, "/dir")
 	for i := range n {
 		d.WriteFile(fmt.Sprint("/dir/", i), []byte("data"))
-		require.NoError(t, disk.Track(w, fmt.Sprint("/dir/", i)))
+		disk.Track(w, fmt.Sprint("/dir/", i))
 	}
 	return d, w
 }
@@ -35,17 +34,37 @@ func TestOnlyACopyMayReplaceAClosedFile(t *testing.T) {
 	require.NoError(t, w.Check())
 }
 
-func TestNothingIsWrittenToAnotherDirectory(t *testing.T) {
+func TestACopyOfAWrittenFileMustHaveTheLastWrite(t *testing.T) {
+	d, w := watchFiles(t, 0)
+	d.WriteFile("/dir/log", make([]byte, 4000))
+	f, err := w.OpenWrite("/dir/log")
+	require.NoError(t, err)
+	var copies [][]byte
+	for _, offset := range []int64{1000, 2000} {
+		_, err = f.WriteAt([]byte("record"), offset)
+		require.NoError(t, err)
+		data, err := d.ReadFile("/dir/log")
+		require.NoError(t, err)
+		copies = append(copies, data)
+	}
+	d.WriteFile("/dir/log", copies[1])
+	require.ErrorIs(t, w.Check(), disk.ErrLost, "the copy would not get the next write")
+	require.NoError(t, f.Close())
+	require.NoError(t, w.Check())
+	d.WriteFile("/dir/log", copies[0])
+	require.ErrorIs(t, w.Check(), disk.ErrLost)
+}
+
+func TestAnyDirectoryAtThePathIsUsed(t *testing.T) {
 	d, w := watchFiles(t, 1)
 	d.RemoveAll("/dir")
-	require.NoError(t, d.MakeDir("/dir"))
-	d.WriteFile("/dir/0", []byte("data"))
-	_, createErr := w.Create("/dir/1")
-	_, openErr := w.OpenWrite("/dir/0")
-	for _, err := range []error{createErr, openErr, w.Remove("/dir/0"), w.Rename("/dir/0", "/dir/1"), w.MakeDir("/dir/sub"), w.Check()} {
-		require.ErrorIs(t, err, disk.ErrLost)
-	}
-	require.Equal(t, []string{"/dir/0"}, d.Files())
+	_, err := w.Create("/dir/1")
+	require.ErrorIs(t, err, disk.ErrLost)
+	require.NoError(t, w.MakeDir("/dir"))
+	_, err = w.Create("/dir/1")
+	require.NoError(t, err)
+	require.ErrorContains(t, w.Check(), "/dir/0 was deleted")
+	require.Equal(t, []string{"/dir/1"}, d.Files())
 }
 
 func TestManyFilesAreCheckedLessOften(t *testing.T) {

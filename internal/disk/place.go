@@ -31,24 +31,21 @@ type Place struct {
 	path    string
 	workDir string // at the time of Remember, if path is relative
 	id      ID
-
-	// Another directory is as good if all files were moved to it, which a file that stays open shows.
-	witness   string // may be empty
-	witnessID ID
+	anyID   bool // anything may take its place
 }
 
 // Remember returns the Place of a file or a directory.
 func Remember(fsys FS, path string) (Place, error) {
 	info, err := fsys.Stat(path)
-	p := Place{fs: fsys, path: path, id: info.ID}
-	if _, isReal := fsys.(OS); isReal && !filepath.IsAbs(path) {
-		p.workDir = workDir()
-	}
-	return p, err
+	return Place{fs: fsys, path: path, workDir: workDirFor(fsys, path), id: info.ID}, err
 }
 
-// workDir returns the working directory without symbolic links, or "" if it is unknown.
-func workDir() string {
+// workDirFor returns the working directory without symbolic links, or "" if it is unknown or the
+// path does not depend on it.
+func workDirFor(fsys FS, path string) string {
+	if _, isReal := fsys.(OS); !isReal || filepath.IsAbs(path) {
+		return ""
+	}
 	dir, err := os.Getwd()
 	if err != nil {
 		return ""
@@ -70,18 +67,10 @@ func (p Place) Locate(name string) (string, error) {
 
 func (p Place) checkPath(path string) error {
 	info, err := p.fs.Stat(path)
-	if isMissing(err) || err == nil && info.ID != p.id && !p.hasWitness(path) {
+	if isMissing(err) || err == nil && info.ID != p.id && !p.anyID {
 		return Lost(p.path)
 	}
 	return err
-}
-
-func (p Place) hasWitness(dir string) bool {
-	if p.witness == "" {
-		return false
-	}
-	info, err := p.fs.Stat(filepath.Join(dir, p.witness))
-	return err == nil && info.ID == p.witnessID
 }
 
 // Space measures the disk of the Place with a function such as SpaceOf. The error is ErrLost if the

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
+	"slices"
 	"sync"
 	"time"
 
@@ -15,17 +17,13 @@ import (
 // Watched is the file system of a store that has one directory. Check tells whether the files of the
 // store still have their names. Reads, writes and syncs of open files are not checked.
 //
-// If the directory is no longer at its path, all changes of names return ErrLost, so the store
-// never writes to another directory that has taken its place.
+// Watched refuses nothing. The store writes to any directory that is at the path, for example to a
+// copy. If there is none, operations that need it return ErrLost.
 //
 // Watched is safe for concurrent use.
 type Watched struct {
 	Place
 	FS
-	successor func(name string) string
-
-	renaming sync.Mutex        // held while Rename runs, or while a blocker is created or removed
-	blockers map[string]string // for each lost file; guarded by renaming
 
 	mu        sync.Mutex
 	files     map[string]*trackedFile
@@ -33,50 +31,61 @@ type Watched struct {
 	checkedAt time.Time
 }
 
-// Watch returns the file system for the directory of a lock that the caller holds. successor returns
-// the name of the file that the store would write after this one, or "". See Check.
-func Watch(fsys FS, lock string, successor func(name string) string) (*Watched, error) {
-	place, err := Remember(fsys, filepath.Dir(lock))
-	if err != nil {
-		return nil, err
+// Watch returns the file system for a directory.
+func Watch(fsys FS, dir string) *Watched {
+	place := Place{fs: fsys, path: filepath.Clean(dir), workDir: workDirFor(fsys, dir), anyID: true}
+	return &Watched{Place: place, FS: fsys, files: map[string]*trackedFile{}}
+}
+
+// resolve returns the form of a name that is valid in the present working directory.
+func (w *Watched) resolve(name string) string {
+	if w.workDir != "" {
+		name, _ = w.Locate(name) // the operation reports errors
 	}
-	if info, err := fsys.Stat(lock); err == nil { // a simulated lock has no file
-		place.witness, place.witnessID = filepath.Base(lock), info.ID
+	return name
+}
+
+// explain returns ErrLost for an error that a missing directory has caused, and else the error.
+func (w *Watched) explain(err error) error {
+	if errors.Is(err, fs.ErrNotExist) && w.Gone() {
+		return Lost(w.path)
 	}
-	return &Watched{Place: place, FS: fsys, successor: successor, blockers: map[string]string{}, files: map[string]*trackedFile{}}, nil
+	return err
 }
 
 // at calls an operation with the present form of a name.
-func at[T any](w *Watched, operation func(name string) (T, error), name string) (result T, err error) {
-	name, err = w.Locate(name)
-	if errors.Is(err, ErrLost) {
-		return result, err
-	}
-	return operation(name) // reports other errors better
+func at[T any](w *Watched, operation func(name string) (T, error), name string) (T, error) {
+	result, err := operation(w.resolve(name))
+	return result, w.explain(err)
 }
 
 // change is like at, for an operation without a result.
 func (w *Watched) change(operation func(name string) error, name string) error {
-	name, err := w.Locate(name)
-	if errors.Is(err, ErrLost) {
-		return err
-	}
-	return operation(name)
+	return w.explain(operation(w.resolve(name)))
 }
 
-// Gone reports whether the directory is no longer at its path.
+// Gone reports whether no directory is at the path.
 func (w *Watched) Gone() bool {
 	_, err := w.Locate(w.path)
 	return errors.Is(err, ErrLost)
 }
 
-// IsMissing reports whether a file does not exist, or the directory is no longer at its path.
-func (w *Watched) IsMissing(name string) bool {
-	_, err := at(w, w.FS.Stat, name)
-	return isMissing(err)
+// Deleted reports whether the directory is gone and was not only moved. A file that is open for
+// writing and has no name shows that.
+func (w *Watched) Deleted() bool {
+	if !w.Gone() {
+		return false
+	}
+	w.mu.Lock()
+	files := slices.Collect(maps.Values(w.files)) // any order: a search
+	w.mu.Unlock()
+	return slices.ContainsFunc(files, func(tracked *trackedFile) bool {
+		f := tracked.written.Load()
+		return f != nil && f.Unlinked()
+	})
 }
 
-// MakeDir creates a directory inside of the watched one.
+// MakeDir creates a directory and its parents.
 func (w *Watched) MakeDir(dir string) error { return w.change(w.FS.MakeDir, dir) }
 
 // SyncDir syncs the names in a directory.
@@ -92,12 +101,7 @@ func (w *Watched) ListDirs(dir string) ([]string, error) { return at(w, w.FS.(Tr
 func (w *Watched) Create(name string) (File, error) { return at(w, w.FS.Create, name) }
 
 // Open opens a file for reading.
-func (w *Watched) Open(name string) (File, error) {
-	if w.workDir == "" {
-		return w.FS.Open(name) // saves a system call for each read of a queue
-	}
-	return at(w, w.FS.Open, name)
-}
+func (w *Watched) Open(name string) (File, error) { return at(w, w.FS.Open, name) }
 
 // OpenWrite opens a file, and tracks it until it is renamed or removed.
 func (w *Watched) OpenWrite(name string) (File, error) {
@@ -105,24 +109,18 @@ func (w *Watched) OpenWrite(name string) (File, error) {
 	if err != nil {
 		return nil, err
 	}
-	tracked, err := w.describe(name, f)
-	if err != nil {
-		return nil, errors.Join(err, f.Close())
-	}
-	tracked.open.Store(true)
+	tracked := w.describe(name)
+	written := &writtenFile{File: f, tracked: tracked, countsLinks: !f.Unlinked()}
+	tracked.written.Store(written)
 	w.swap(name, tracked)
-	return writtenFile{File: f, tracked: tracked, countsLinks: !f.Unlinked()}, nil
+	return written, nil
 }
 
 // Rename renames a file. Check ignores it afterwards, and also if it was missing.
 func (w *Watched) Rename(from, to string) error {
-	w.renaming.Lock()
-	defer w.renaming.Unlock()
-	target, _ := w.Locate(to) // change reports the error
-	err := w.untrack(from, func(from string) error { return w.FS.Rename(from, target) })
+	err := w.untrack(from, func(from string) error { return w.FS.Rename(from, w.resolve(to)) })
 	if err == nil {
 		w.swap(to, nil)
-		w.forgetBlocker(to)
 	}
 	return err
 }
@@ -139,8 +137,8 @@ func (w *Watched) Remove(name string) error {
 	return err
 }
 
-// WasMissing reports whether an operation has failed because a file was missing, although the
-// watched directory is at its path.
+// WasMissing reports whether an operation has failed because a file was missing, although a
+// directory is at the watched path.
 func WasMissing(err error) bool { return errors.Is(err, fs.ErrNotExist) && !errors.Is(err, ErrLost) }
 
 // untrack calls an operation that takes the name from a file.

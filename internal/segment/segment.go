@@ -106,15 +106,6 @@ const (
 // Name returns the file name of a segment.
 func Name(number uint64) string { return fmt.Sprintf("%016x%s", number, segmentExt) }
 
-// Successor returns the path of the segment after the one with this path, or "" for another file.
-func Successor(path string) string {
-	number, ok := ParseNumber(filepath.Base(path), segmentExt)
-	if !ok {
-		return ""
-	}
-	return filepath.Join(filepath.Dir(path), Name(number+1))
-}
-
 // SpareName returns the file name of a spare.
 func SpareName(number uint64) string { return fmt.Sprintf("%016x%s", number, spareExt) }
 

@@ -102,6 +102,9 @@ func (w *Writer) End() int64 { return w.end }
 // Synced returns the offset up to which the last segment is synced.
 func (w *Writer) Synced() int64 { return w.synced }
 
+// Unlinked reports whether the last segment certainly has no name.
+func (w *Writer) Unlinked() bool { return w.file.Unlinked() }
+
 // Spares returns the number of spares.
 func (w *Writer) Spares() int { return len(w.spares) }
 

@@ -3,6 +3,7 @@ package pebble
 import (
 	"cmp"
 	"encoding/binary"
+	"errors"
 	"runtime"
 	"sync"
 
@@ -60,9 +61,6 @@ func (s *Storage) commit(c change) error {
 
 // write writes the changes, and their effect on the index, in one synced batch.
 func (s *Storage) write(changes []change) error {
-	if err := s.watched.checkWrite(); err != nil {
-		return err
-	}
 	b, totals, buckets := s.db.NewBatch(), s.sums.getTotals(), make(map[uint16]uint64, len(changes))
 	for _, c := range changes {
 		c.addTo(b)
@@ -79,9 +77,14 @@ func (s *Storage) write(changes []change) error {
 	}
 	set(b, []byte{totalsTag}, encodeTotals(totals))
 	_ = b.Merge([]byte{countTag}, encodeCount(1), nil) // see set
+	if err := s.checkNextLog(b); err != nil {
+		return errors.Join(err, b.Close())
+	}
+	size := usedInMemTable(b) // Commit may empty the batch
 	if err := b.Commit(pebble.Sync); err != nil {
 		return s.fail(err)
 	}
+	s.noteWrite(size)
 	_ = s.count.set(s.count.n + 1) // the file may have a lower count
 	s.sums.update(buckets, totals)
 	for _, c := range changes {

@@ -26,8 +26,9 @@
 //     at most 30 seconds. Reads go on.
 //   - If the disk fails a write to the log, all calls fail until the process is restarted.
 //     If it fails a write to the list of tables, Pebble cannot go on, and the process panics.
-//   - While the directory is deleted, moved or replaced, writes and backups fail. Reads go on as long
-//     as they need only files that are open.
+//   - [Storage.DiskSpace] reports files that were deleted, moved or replaced. While no directory is
+//     at the path, backups fail. Writes then go on until Pebble is about to need a new log, which is
+//     after at most 16 MiB, and fail from there on. Reads go on while they need only open files.
 //   - [Storage.WriteTo] makes a backup while the node runs. To start a node from a backup,
 //     set quorum.Config.Restored.
 //   - The node uses the index only if its Storage is, or embeds, a *Storage. A type that embeds

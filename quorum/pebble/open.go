@@ -73,11 +73,7 @@ func Open(dir string, c Config) (*Storage, error) {
 	if err != nil {
 		return nil, withDirectory(dir, err)
 	}
-	files, err := watch(dir)
-	if err != nil {
-		return nil, errors.Join(withDirectory(dir, err), lock.Close())
-	}
-	s, err := open(files, dir, c)
+	s, err := open(watch(dir), dir, c)
 	if err != nil {
 		return nil, errors.Join(err, lock.Close())
 	}
@@ -175,6 +171,7 @@ func (s *Storage) open(c Config) error {
 	if err != nil {
 		return err
 	}
+	s.noteWrite(0)
 	if err := s.loadSums(); err != nil {
 		return err
 	}
@@ -193,14 +190,27 @@ func (s *Storage) options(c Config) *pebble.Options {
 		Logger:                logger{cmp.Or(c.Logger, slog.New(slog.DiscardHandler))},
 		EventListener: &pebble.EventListener{
 			DataCorruption: s.noteDamage,
-			FlushEnd:       func(info pebble.FlushInfo) { s.files.noteResult(info.Err) },
-			CompactionEnd:  func(info pebble.CompactionInfo) { s.files.noteResult(info.Err) },
+			FlushEnd:       s.noteFlush,
+			CompactionEnd:  func(info pebble.CompactionInfo) { s.noteResult(info.Err) },
 		},
 	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
 	}
 	return o
+}
+
+func (s *Storage) noteFlush(info pebble.FlushInfo) {
+	s.noteResult(info.Err)
+	if info.Err == nil && s.watched != nil {
+		s.watched.ignoreOldLogs()
+	}
+}
+
+// noteResult is told how a flush or a compaction has ended.
+func (s *Storage) noteResult(err error) {
+	s.files.noteResult(err)
+	s.tables.noteResult(err)
 }
 
 func (s *Storage) noteDamage(info pebble.DataCorruptionInfo) {

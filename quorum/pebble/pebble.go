@@ -30,7 +30,9 @@ type Storage struct {
 	loading sync.WaitGroup // of entries
 	space   spaceChecker
 	commits commitQueue
-	count   commitCount // guarded by commits.running
+	count   commitCount  // guarded by commits.running
+	fill    memTableFill // guarded by commits.running
+	tables  tableErrors
 
 	failure      atomic.Pointer[error] // why the Storage cannot be used any more
 	holdsLocks   atomic.Bool           // Pebble has panicked, and may not have released them

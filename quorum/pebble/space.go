@@ -1,10 +1,8 @@
 package pebble
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
-	"io/fs"
 	"math"
 	"path/filepath"
 	"sync"
@@ -13,8 +11,6 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
-
-	"github.com/parley-go/parley/internal/disk"
 )
 
 // The space that writes must leave on the disk. Pebble needs it for its log and its list of tables,
@@ -42,11 +38,11 @@ func (s *Storage) DiskSpace() (free, total uint64, err error) {
 
 func (s *Storage) checkFiles() error {
 	if s.watched != nil {
-		if err := cmp.Or(s.watched.checkDir(), s.watched.names.Check()); err != nil {
+		if err := s.watched.names.Check(); err != nil {
 			return err
 		}
 	}
-	return s.files.diskError()
+	return s.tables.failure()
 }
 
 // checkFreeSpace returns an error if the disk has fewer free bytes than needed.
@@ -121,8 +117,8 @@ const (
 )
 
 // A pausingFS makes Pebble wait before it creates a table again, after a flush or a compaction has
-// found the disk full or failing. Pebble itself would repeat the work at once, without end. The wait
-// is here and not in the listener for errors, because Pebble calls that under its lock.
+// found the disk full. Pebble itself would repeat the work at once, without end. The wait is here
+// and not in the listener for errors, because Pebble calls that under its lock.
 type pausingFS struct {
 	vfs.FS
 	closing chan struct{} // ends all pauses
@@ -165,40 +161,17 @@ func (f *pausingFS) noteResult(err error) {
 	case err == nil:
 		f.err = nil
 	case errors.Is(err, syscall.ENOSPC):
-		f.beginPause()
+		if time.Since(f.failedAt) > forgetFailure {
+			f.pause = 0
+		}
+		f.pause = min(max(2*f.pause, minTablePause), maxTablePause)
+		f.failedAt = time.Now()
 		f.err = fmt.Errorf("the disk is full: it has no room for the tables that Pebble is writing: %w", err)
-	case errors.As(err, new(*fs.PathError)), errors.Is(err, disk.ErrLost):
-		f.beginPause()
-		f.err = fmt.Errorf("the tables cannot be written: %w", err)
 	}
 }
 
-// beginPause begins the pause after a failure. The caller holds mu.
-func (f *pausingFS) beginPause() {
-	if time.Since(f.failedAt) > forgetFailure {
-		f.pause = 0
-	}
-	f.pause = min(max(2*f.pause, minTablePause), maxTablePause)
-	f.failedAt = time.Now()
-}
-
-// failure returns an error while Pebble has no room for its tables.
+// failure returns an error while Pebble cannot write its tables.
 func (f *pausingFS) failure() error {
-	if err := f.lastError(); errors.Is(err, syscall.ENOSPC) {
-		return err
-	}
-	return nil
-}
-
-// diskError returns an error while Pebble cannot write its tables for another reason.
-func (f *pausingFS) diskError() error {
-	if err := f.lastError(); !errors.Is(err, syscall.ENOSPC) {
-		return err
-	}
-	return nil
-}
-
-func (f *pausingFS) lastError() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.err == nil || time.Since(f.failedAt) > forgetFailure {

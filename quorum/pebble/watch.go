@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -19,28 +18,21 @@ type watchedFS struct {
 	dir   string // clean
 	names *disk.Watched
 
-	// gone is set while the directory is not at its path. Writes are refused then, because Pebble
-	// would fail for good at its next log, and the records could no longer be read.
-	gone atomic.Bool
-
 	mu            sync.Mutex
-	log, manifest string // the newest
+	log, manifest string   // the newest
+	oldLogs       []string // have writes that are in no table yet
 }
 
 // watch returns the file system for a directory that is locked.
-func watch(dir string) (*watchedFS, error) {
-	names, err := disk.Watch(disk.OS{}, filepath.Join(dir, markerFile), func(string) string { return "" }) // see countFile
-	if err != nil {
-		return nil, err
-	}
-	f := &watchedFS{FS: vfs.Default, dir: filepath.Clean(dir), names: names}
-	existing, err := names.List(dir)
+func watch(dir string) *watchedFS {
+	f := &watchedFS{FS: vfs.Default, dir: filepath.Clean(dir), names: disk.Watch(disk.OS{}, dir)}
+	existing, _ := f.names.List(dir) // Storage.open reports the error
 	for _, name := range existing {
 		if name == markerFile || keepsContents(name) {
-			err = errors.Join(err, names.TrackName(filepath.Join(dir, name), name == markerFile))
+			f.names.TrackName(filepath.Join(dir, name), false)
 		}
 	}
-	return f, err
+	return f
 }
 
 // keepsContents reports whether Pebble needs a file with this name, and writes it only once.
@@ -48,32 +40,19 @@ func keepsContents(name string) bool {
 	return filepath.Ext(name) == ".sst" || strings.HasPrefix(name, "marker.")
 }
 
-// checkDir returns an error if the directory is no longer at its path. f may be nil.
+// checkDir returns an error if no directory is at the path. f may be nil.
 func (f *watchedFS) checkDir() error {
 	if f == nil {
 		return nil
 	}
-	gone := f.names.Gone()
-	f.gone.Store(gone)
-	if gone {
+	if _, err := f.Stat(f.dir); errors.Is(err, fs.ErrNotExist) {
 		return disk.Lost(f.dir)
 	}
 	return nil
 }
 
-// checkWrite is like checkDir, but makes no system call unless the directory was gone before.
-func (f *watchedFS) checkWrite() error {
-	if f == nil || !f.gone.Load() {
-		return nil
-	}
-	return f.checkDir()
-}
-
 // Create implements vfs.FS.
 func (f *watchedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if err := f.checkDir(); err != nil {
-		return nil, err
-	}
 	file, err := f.FS.Create(name, category)
 	if err == nil {
 		f.track(name)
@@ -83,12 +62,9 @@ func (f *watchedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 
 // ReuseForWrite implements vfs.FS.
 func (f *watchedFS) ReuseForWrite(from, to string, category vfs.DiskWriteCategory) (vfs.File, error) {
-	if err := f.checkDir(); err != nil {
-		return nil, err
-	}
 	disk.Ignore(f.names, from)
 	file, err := f.FS.ReuseForWrite(from, to, category)
-	if errors.Is(err, fs.ErrNotExist) {
+	if errors.Is(err, fs.ErrNotExist) { // Pebble would end the process
 		return f.Create(to, category)
 	}
 	if err == nil {
@@ -100,29 +76,13 @@ func (f *watchedFS) ReuseForWrite(from, to string, category vfs.DiskWriteCategor
 // Remove implements vfs.FS.
 func (f *watchedFS) Remove(name string) error {
 	disk.Ignore(f.names, name)
-	if err := f.checkDir(); err != nil {
-		return err
-	}
 	return f.FS.Remove(name)
-}
-
-// GetDiskUsage implements vfs.FS.
-func (f *watchedFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
-	usage, err := f.FS.GetDiskUsage(path)
-	if err == nil {
-		return usage, nil
-	}
-	if err := f.checkDir(); err != nil {
-		return usage, err
-	}
-	path, _ = f.names.Locate(path) // the working directory may have changed
-	return f.FS.GetDiskUsage(path)
 }
 
 // Unwrap implements vfs.FS.
 func (f *watchedFS) Unwrap() vfs.FS { return f.FS }
 
-// track tracks a new file, if Pebble needs it. It ignores errors, which would make Pebble panic.
+// track tracks a new file, if Pebble needs it.
 func (f *watchedFS) track(path string) {
 	if filepath.Dir(path) != f.dir { // a backup
 		return
@@ -131,14 +91,34 @@ func (f *watchedFS) track(path string) {
 	defer f.mu.Unlock()
 	switch name := filepath.Base(path); {
 	case keepsContents(name):
-		_ = f.names.TrackName(path, false)
-	case filepath.Ext(name) == ".log": // the one before soon becomes a table
-		disk.Ignore(f.names, f.log)
+		f.names.TrackName(path, false)
+	case filepath.Ext(name) == ".log":
+		f.oldLogs = append(f.oldLogs, f.log)
 		f.log = path
-		_ = f.names.TrackName(path, true)
+		f.names.TrackName(path, true)
 	case strings.HasPrefix(name, "MANIFEST-"):
 		disk.Ignore(f.names, f.manifest)
 		f.manifest = path
-		_ = f.names.TrackName(path, true)
+		f.names.TrackName(path, true)
 	}
+}
+
+// ignoreOldLogs is called when a flush has saved their writes.
+func (f *watchedFS) ignoreOldLogs() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, path := range f.oldLogs {
+		disk.Ignore(f.names, path)
+	}
+	f.oldLogs = nil
+}
+
+// newestLog returns the path of the log that Pebble writes. f may be nil.
+func (f *watchedFS) newestLog() string {
+	if f == nil {
+		return ""
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.log
 }

@@ -7,13 +7,18 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/quorum"
 )
 
@@ -48,19 +53,48 @@ func TestEachLostFileIsReported(t *testing.T) {
 	}
 }
 
-func TestLostDirectoryStopsWritesButNotReads(t *testing.T) {
+// putUntilNextLog writes keys until one has begun a new log or fails. It returns how many it has written.
+func putUntilNextLog(s *Storage, size int) (n int, err error) {
+	for log := s.watched.newestLog(); s.watched.newestLog() == log; n++ {
+		if err := s.Put(key(n), record(strings.Repeat("v", size))); err != nil {
+			return n, err
+		}
+	}
+	return n, nil
+}
+
+func TestMovedDirectoryTakesWritesUntilShortlyBeforeTheNextLog(t *testing.T) {
+	for _, c := range []struct{ size, earlierLogs int }{{0, 0}, {10 << 10, 1}, {200 << 10, 7}} {
+		dir := filepath.Join(t.TempDir(), "data")
+		s := mustOpen(t, dir)
+		for range c.earlierLogs {
+			_, err := putUntilNextLog(s, c.size)
+			require.NoError(t, err)
+		}
+		require.NoError(t, os.Rename(dir, dir+".old"))
+		require.ErrorIs(t, spaceError(s), fs.ErrNotExist)
+		taken, err := putUntilNextLog(s, c.size)
+		require.ErrorIs(t, err, disk.ErrLost)
+		requireValue(t, s, key(taken-1), strings.Repeat("v", c.size))
+
+		require.NoError(t, os.Rename(dir+".old", dir))
+		left, err := putUntilNextLog(s, c.size)
+		require.NoError(t, err)
+		t.Logf("values of %d bytes: %d were taken, and %d more would have fitted", c.size, taken, left-1)
+		require.LessOrEqual(t, left-1, taken/5)
+		require.NoError(t, s.Close())
+		requireValue(t, mustOpen(t, dir), key(taken-1), strings.Repeat("v", c.size))
+	}
+}
+
+func TestRecordsCanBeReadAfterTheDirectoryWasDeleted(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	s := openWithTable(t, dir)
-	require.NoError(t, os.Rename(dir, dir+".old"))
-	s.space.ampleAt.Store(nil)
-	require.ErrorIs(t, s.Put("k", record("v")), fs.ErrNotExist, "without a call of DiskSpace")
-	require.NoError(t, os.Rename(dir+".old", dir))
-	require.NoError(t, s.Put("k", record("v")))
-
 	require.NoError(t, os.RemoveAll(dir))
 	require.ErrorIs(t, spaceError(s), fs.ErrNotExist)
-	require.ErrorIs(t, s.Delete("k"), fs.ErrNotExist)
-	_, err := s.WriteTo(io.Discard)
+	taken, err := putUntilNextLog(s, 10<<10)
+	require.ErrorIs(t, err, disk.ErrLost)
+	_, err = s.WriteTo(io.Discard)
 	require.ErrorIs(t, err, fs.ErrNotExist)
 	require.NoDirExists(t, dir)
 	var entries []quorum.Entry
@@ -68,8 +102,35 @@ func TestLostDirectoryStopsWritesButNotReads(t *testing.T) {
 		require.NoError(t, err)
 		entries = append(entries, e)
 	}
-	require.Len(t, entries, 3)
+	require.Len(t, entries, 2+taken)
 	require.NoError(t, s.Close())
+}
+
+func TestCopyOfTheDirectoryGetsTheNextLogs(t *testing.T) {
+	dir := filepath.Join(t.TempDir(), "data")
+	s := openWithTable(t, dir)
+	require.NoError(t, os.CopyFS(dir+".new", os.DirFS(dir)))
+	require.NoError(t, os.Rename(dir, dir+".old"))
+	require.NoError(t, os.Rename(dir+".new", dir))
+	for range 2 {
+		_, err := putUntilNextLog(s, 100<<10)
+		require.NoError(t, err)
+		require.FileExists(t, s.watched.newestLog())
+		require.ErrorIs(t, spaceError(s), fs.ErrNotExist, "the copy lacks writes")
+	}
+	requireValue(t, s, "new", "v")
+	require.NoError(t, s.Close())
+}
+
+func TestLostLogIsReportedUntilATableHasItsWrites(t *testing.T) {
+	s := mustOpen(t, t.TempDir())
+	require.NoError(t, os.Remove(s.watched.newestLog()))
+	_, err := putUntilNextLog(s, 100<<10)
+	require.NoError(t, err)
+	require.ErrorIs(t, spaceError(s), fs.ErrNotExist)
+	require.NoError(t, s.db.Flush())
+	s.db.Metrics() // waits for the lock under which Pebble reports the end of the flush
+	require.NoError(t, spaceError(s))
 }
 
 func TestCompactionsAndBackupsAreNoLoss(t *testing.T) {
@@ -100,12 +161,59 @@ func TestCompactionsAndBackupsAreNoLoss(t *testing.T) {
 	require.NoError(t, <-result)
 }
 
-func TestTablesThatCannotBeWrittenAreReported(t *testing.T) {
-	s := openIn(t, vfs.NewMem())
-	require.NotErrorIs(t, spaceError(s), syscall.EIO)
-	s.files.noteResult(&fs.PathError{Op: "write", Path: "1.sst", Err: syscall.EIO})
-	require.ErrorIs(t, spaceError(s), syscall.EIO)
-	require.NoError(t, s.Put("k", record("v")))
-	s.files.noteResult(nil)
-	require.NotErrorIs(t, spaceError(s), syscall.EIO)
+// An unreadableFS cannot read one table.
+type unreadableFS struct {
+	vfs.FS
+	table atomic.Pointer[string]
+}
+
+func (f *unreadableFS) Open(name string, options ...vfs.OpenOption) (vfs.File, error) {
+	file, err := f.FS.Open(name, options...)
+	if err != nil {
+		return nil, err
+	}
+	return unreadableFile{File: file, name: name, table: &f.table}, nil
+}
+
+type unreadableFile struct {
+	vfs.File
+	name  string
+	table *atomic.Pointer[string]
+}
+
+func (f unreadableFile) ReadAt(p []byte, offset int64) (int, error) {
+	if table := f.table.Load(); table == nil || *table != f.name {
+		return f.File.ReadAt(p, offset)
+	}
+	time.Sleep(100 * time.Millisecond)
+	return 0, &fs.PathError{Op: "read", Path: f.name, Err: syscall.EIO}
+}
+
+func TestUnreadableTableIsReportedAndDelaysNoFlush(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		files := &unreadableFS{FS: vfs.NewMem()}
+		s := openIn(t, files)
+		defer files.table.Store(nil)
+		synctest.Wait()
+		flush := func() {
+			require.NoError(t, s.db.Set([]byte("\xf0a"), nil, nil))
+			require.NoError(t, s.db.Set([]byte("\xf0z"), nil, nil))
+			start := time.Now()
+			require.NoError(t, s.db.Flush())
+			require.Less(t, time.Since(start), minTablePause/2)
+			time.Sleep(time.Second)
+		}
+		flush()
+		names, err := files.List("")
+		require.NoError(t, err)
+		first := slices.IndexFunc(names, func(name string) bool { return filepath.Ext(name) == ".sst" })
+		files.table.Store(&names[first])
+		for range 12 {
+			flush()
+		}
+		require.ErrorIs(t, spaceError(s), syscall.EIO)
+		files.table.Store(nil)
+		time.Sleep(time.Second)
+		require.NotErrorIs(t, spaceError(s), syscall.EIO)
+	})
 }

@@ -22,8 +22,10 @@
 //   - If the disk is full, Save returns an error before it writes anything. No
 //     acknowledged data is lost. Make space and open the directory again.
 //   - If files are deleted, moved or replaced under an open Log, [Log.DiskSpace] reports
-//     that. The Log continues, because the memory of the node may be the last copy. Without
-//     its directory it stays in the open file, and its snapshots end with the process.
+//     that. The Log continues, because the memory of the node may be the last copy. It
+//     creates new files in any directory that is at its path. Without one it stays in the open
+//     file. Snapshots then fail if the directory was only moved, and end with the process if it
+//     was deleted. Open cannot tell that the last segment is missing.
 //   - Only one process can open a directory. The lock ends with the process.
 //
 // # What to know

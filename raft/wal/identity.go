@@ -63,7 +63,8 @@ func (l *Log) writeIdentity(b []byte) error {
 	if err := l.fs.SyncDir(l.dir); err != nil {
 		return err
 	}
-	return disk.Track(l.fs, l.path(identityName))
+	disk.Track(l.fs, l.path(identityName))
+	return nil
 }
 
 func encodeIdentity(id raft.Identity) []byte {

@@ -8,15 +8,16 @@ import (
 
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/machine"
+	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/raft"
 )
 
-// This file has what a Log does if its disk is full, or if its directory is no longer at its path.
+// This file has what a Log does if its disk is full, or if no directory is at its path.
 
 // DiskSpace returns the free and the total bytes of the disk with the directory. free is 0 if the
 // Log soon needs a new file for which the disk has no room.
 //
-// The error matches fs.ErrNotExist if the directory or a file that Open would need was deleted,
+// The error matches fs.ErrNotExist while the directory or a file that Open would need is deleted,
 // moved or replaced. It is errors.ErrUnsupported if the operating system does not tell the space.
 func (l *Log) DiskSpace() (free, total uint64, err error) {
 	if err := l.checkFiles(); err != nil {
@@ -51,6 +52,10 @@ func (l *Log) makeRoom(room int64) error {
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
+	// The new segment may have its name already, and then says where this one ends.
+	if !errors.Is(err, segment.ErrNotBegun) && !l.writer.Unlinked() {
+		return err
+	}
 	if extendErr := l.writer.Extend(room); extendErr != nil {
 		return errors.Join(err, extendErr)
 	}
@@ -58,8 +63,11 @@ func (l *Log) makeRoom(room int64) error {
 	return nil
 }
 
-// An unnamedSnapshot was written while the directory was gone. The node can send it to a follower
+// An unnamedSnapshot was written after the directory was deleted. The node can send it to a follower
 // or write it to a backup, but it does not survive the process, and Compact does not rely on it.
+//
+// A directory that was only moved gets none. The node would write entries that follow a snapshot
+// from a peer, and could not start from that directory without the snapshot.
 type unnamedSnapshot struct {
 	disk.File
 	id    snapshotFile

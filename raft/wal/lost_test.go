@@ -101,25 +101,23 @@ func onDisk(d *faultdisk.Disk, free *int64) Config {
 
 func TestDeletedDirectoryIsReportedAndTheLogContinues(t *testing.T) {
 	needUnlink(t)
-	for _, again := range []bool{false, true} {
-		parent := t.TempDir()
-		dir := filepath.Join(parent, "node", "state")
-		l := openBusy(t, dir, Config{})
-		l.work()
-		require.NoError(t, os.RemoveAll(filepath.Dir(dir)))
-		if again {
-			require.NoError(t, os.MkdirAll(dir, 0o700))
-		}
-		assert.ErrorIs(t, l.spaceError(), fs.ErrNotExist)
-		l.work()
-		assert.ErrorIs(t, l.spaceError(), disk.ErrLost)
-		assert.EqualValues(t, minSegmentSize, l.writer.Size(), "the deleted file must not grow")
-		require.NoError(t, l.Close())
-		require.NoError(t, filepath.WalkDir(parent, func(path string, e fs.DirEntry, err error) error {
-			assert.True(t, e.IsDir(), "%s is left", path)
-			return err
-		}))
-	}
+	parent := t.TempDir()
+	dir := filepath.Join(parent, "node", "state")
+	l := openBusy(t, dir, Config{})
+	l.work()
+	require.NoError(t, os.RemoveAll(filepath.Dir(dir)))
+	assert.ErrorIs(t, l.spaceError(), fs.ErrNotExist)
+	l.work()
+	assert.ErrorIs(t, l.spaceError(), disk.ErrLost)
+	assert.EqualValues(t, minSegmentSize, l.writer.Size(), "the deleted file must not grow")
+	left, err := os.ReadDir(parent)
+	require.NoError(t, err)
+	assert.Empty(t, left)
+
+	require.NoError(t, os.MkdirAll(dir, 0o700))
+	l.work()
+	assert.ErrorContains(t, l.spaceError(), identityName)
+	l.requireWhole(dir)
 }
 
 func TestDeletedDirectoryOnASimulatedDisk(t *testing.T) {
@@ -137,35 +135,126 @@ func TestRenamedDirectoryGetsAllEntries(t *testing.T) {
 	needUnlink(t)
 	for _, back := range []bool{false, true} {
 		dir := filepath.Join(t.TempDir(), "state")
-		l := openBusy(t, dir, Config{DisableSnapshotCheck: back})
+		l := openBusy(t, dir, Config{})
 		l.work()
 		require.NoError(t, os.Rename(dir, dir+".old"))
-		l.work()
+		l.add(20)
+		require.NoError(t, l.Compact(l.last))
 		assert.ErrorIs(t, l.spaceError(), disk.ErrLost)
 		if !back {
 			l.requireWhole(dir + ".old")
 			continue
 		}
 		require.NoError(t, os.Rename(dir+".old", dir))
-		l.add(7)
-		require.NoError(t, l.Compact(l.last))
-		_, _, err := Read(copyOfDir(t, dir))
-		require.NoError(t, err, "Compact must not rely on a snapshot that has no name")
-		l.snapshot()
+		assert.NoError(t, l.spaceError())
+		l.work()
 		assert.NoError(t, l.spaceError())
 		l.requireWhole(dir)
 	}
 }
 
-func copyOfDir(t *testing.T, dir string) string {
-	target := t.TempDir()
-	require.NoError(t, os.CopyFS(target, os.DirFS(dir)))
-	return target
+// A node relies on a snapshot from a peer as soon as it is committed.
+func TestSnapshotThatASurvivingDirectoryLacksIsNotCommitted(t *testing.T) {
+	needUnlink(t)
+	for _, fault := range []string{"moved before", "moved during", "temporary file deleted"} {
+		t.Run(fault, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "state")
+			l := openBusy(t, dir, Config{})
+			l.add(2)
+			info := raft.SnapshotInfo{Index: 100, Term: 1}
+			w, err := l.CreateSnapshot(info)
+			require.NoError(t, err)
+			if fault == "temporary file deleted" {
+				require.NoError(t, os.Remove(l.path(w.(*snapshotWriter).temp)))
+			} else {
+				require.NoError(t, os.Rename(dir, dir+".old"))
+				dir += ".old"
+			}
+			if fault == "moved before" {
+				_, err = l.CreateSnapshot(info)
+				_ = w.Abort() // cannot remove its file
+			} else {
+				err = w.Commit()
+			}
+			require.ErrorIs(t, err, fs.ErrNotExist)
+			require.ErrorIs(t, l.Save(raft.Batch{Hard: raft.HardState{Term: 1}, ResetTo: 101}), ErrInvalid)
+			l.requireWhole(dir)
+		})
+	}
+}
+
+// A movingDisk moves a directory as soon as a new segment has its name.
+type movingDisk struct {
+	disk.OS
+	to string // empty until the directory is to be moved
+}
+
+func (d *movingDisk) Rename(from, to string) error {
+	if err := d.OS.Rename(from, to); err != nil || d.to == "" {
+		return err
+	}
+	return os.Rename(filepath.Dir(to), d.to)
+}
+
+func TestSegmentDoesNotGrowAfterTheNextHasItsName(t *testing.T) {
+	needUnlink(t)
+	dir, files := filepath.Join(t.TempDir(), "state"), &movingDisk{}
+	log, err := open(files, dir, Config{SegmentSize: minSegmentSize})
+	require.NoError(t, err)
+	l := &busyLog{Log: log, t: t}
+	l.add(3)
+	files.to = dir + ".old"
+	entry := raft.Entry{Index: 4, Term: 1, Data: make([]byte, 1000)}
+	require.ErrorIs(t, l.Save(raft.Batch{Hard: raft.HardState{Term: 1}, Entries: []raft.Entry{entry}}), disk.ErrLost)
+	l.requireWhole(files.to)
+}
+
+func TestLogHealsInACopyOfItsDirectory(t *testing.T) {
+	needUnlink(t)
+	for _, link := range []bool{false, true} {
+		root := t.TempDir()
+		dir, old, fresh := filepath.Join(root, "state"), filepath.Join(root, "old"), filepath.Join(root, "new")
+		if link {
+			require.NoError(t, os.Mkdir(old, 0o700))
+			require.NoError(t, os.Symlink(old, dir))
+		}
+		l := openBusy(t, dir, Config{})
+		l.add(7)
+		require.NoError(t, os.CopyFS(fresh, os.DirFS(dir)))
+		if link {
+			require.NoError(t, os.Remove(dir))
+			require.NoError(t, os.Symlink(fresh, dir))
+		} else {
+			require.NoError(t, os.Rename(dir, old))
+			require.NoError(t, os.Rename(fresh, dir))
+		}
+		for range 7 {
+			l.add(1)
+			require.ErrorIs(t, l.spaceError(), disk.ErrLost, "the copy lacks entry 8")
+		}
+		require.NoError(t, os.RemoveAll(old))
+		l.work()
+		require.NoError(t, l.spaceError())
+		l.requireWhole(dir)
+	}
+}
+
+func TestCompactDoesNotRelyOnAnUnnamedSnapshot(t *testing.T) {
+	d, free := faultdisk.New(1), int64(1<<30)
+	config := onDisk(d, &free)
+	config.DisableSnapshotCheck = true
+	l := openBusy(t, "/state", config)
+	l.add(7)
+	d.RemoveAll("/state")
+	l.snapshot()
+	require.NoError(t, d.MakeDir("/state"))
+	require.NoError(t, l.Compact(l.last))
+	assert.Len(t, l.segments, 3)
 }
 
 // Each file is deleted or replaced by its older state. The log then either has all entries after a
-// crash, or it has reported the loss and does not open.
-func TestNoLostFileGivesAPartialLog(t *testing.T) {
+// crash, or it has reported the loss up to the crash.
+func TestLostFileIsReportedWhileARestartWouldMissEntries(t *testing.T) {
 	for _, replace := range []bool{false, true} {
 		for _, later := range []int{0, 1, 7} {
 			for i, more := 0, true; more; i++ {
@@ -183,29 +272,31 @@ func TestNoLostFileGivesAPartialLog(t *testing.T) {
 				if replace {
 					d.WriteFile(name, old)
 				}
-				reported := l.spaceError() != nil
 				l.add(later)
+				reported := l.spaceError() != nil
 				d.Crash()
 				report, err := verify(d, "/state")
-				if err != nil {
-					assert.True(t, reported, "%s: %v", name, err)
-					continue
-				}
-				assert.Equal(t, l.last, report.Last, name)
-				assert.True(t, reported || report.Identity != raft.Identity{}, name)
+				whole := err == nil && report.Last == l.last && report.Identity != raft.Identity{}
+				assert.True(t, whole || reported, "%s: %v", name, err)
 			}
 		}
 	}
 }
 
-func TestLossOfTheLastSegmentIsNoticedByClose(t *testing.T) {
+func TestLastSegmentMayReturnAfterClose(t *testing.T) {
 	d, free := faultdisk.New(1), int64(1<<30)
 	l := openBusy(t, "/state", onDisk(d, &free))
 	l.add(7)
-	d.RemoveAll(l.path(segment.Name(l.writer.Number())))
+	last := l.path(segment.Name(l.writer.Number()))
+	data, err := d.ReadFile(last)
+	require.NoError(t, err)
+	d.RemoveAll(last)
+	require.ErrorIs(t, l.spaceError(), disk.ErrLost)
 	require.NoError(t, l.Close())
-	_, err := verify(d, "/state")
-	assert.ErrorAs(t, err, new(*CorruptError))
+	d.WriteFile(last, data)
+	report, err := verify(d, "/state")
+	require.NoError(t, err)
+	assert.Equal(t, l.last, report.Last)
 }
 
 func TestSnapshotsReplaceLostFiles(t *testing.T) {
@@ -273,7 +364,6 @@ func TestOtherWaysToTheDirectoryAreNoLoss(t *testing.T) {
 		func() error { return os.Rename(home, home+".old") },
 		func() error { return os.Rename(home+".old", home) },
 		func() error { return os.Chdir(root) },
-		func() error { return os.Mkdir("link", 0o700) },
 	} {
 		require.NoError(t, change())
 		l.work()
@@ -288,7 +378,7 @@ func TestFilesMayMoveToANewDirectoryAtTheSamePath(t *testing.T) {
 	l := openBusy(t, dir, Config{})
 	require.NoError(t, os.Rename(dir, dir+".old"))
 	require.NoError(t, os.Mkdir(dir, 0o700))
-	for _, name := range []string{lockName, identityName, segment.Name(1)} {
+	for _, name := range []string{identityName, segment.Name(1)} {
 		require.ErrorIs(t, l.spaceError(), disk.ErrLost)
 		require.NoError(t, os.Rename(filepath.Join(dir+".old", name), filepath.Join(dir, name)))
 	}

@@ -76,11 +76,8 @@ func recoverDir(fs disk.FS, dir string, check snapshotCheck) (*recovery, error) 
 }
 
 // watch returns a file system that tracks the files that the next Open needs.
-func (r *recovery) watch() (*disk.Watched, error) {
-	watched, err := disk.Watch(r.fs, filepath.Join(r.dir, lockName), segment.Successor)
-	if err != nil {
-		return nil, err
-	}
+func (r *recovery) watch() *disk.Watched {
+	watched := disk.Watch(r.fs, r.dir)
 	var names []string
 	for _, s := range r.segments {
 		names = append(names, segment.Name(s.number))
@@ -92,11 +89,9 @@ func (r *recovery) watch() (*disk.Watched, error) {
 		names = append(names, identityName)
 	}
 	for _, name := range names {
-		if err := disk.Track(watched, filepath.Join(r.dir, name)); err != nil {
-			return nil, err
-		}
+		disk.Track(watched, filepath.Join(r.dir, name))
 	}
-	return watched, nil
+	return watched
 }
 
 func (r *recovery) listFiles() error {

@@ -144,7 +144,7 @@ func (s *snapshots) create(info raft.SnapshotInfo) (raft.SnapshotWriter, error) 
 		return nil, ErrClosed
 	}
 	f, err := s.fs.Create(s.path(temp))
-	if errors.Is(err, disk.ErrLost) {
+	if err != nil && s.fs.Deleted() {
 		temp = ""
 		f, err = s.fs.CreateUnnamed()
 	}
@@ -237,7 +237,7 @@ func (w *snapshotWriter) Commit() error {
 	}
 	f := w.file
 	w.file = nil
-	if w.temp == "" || w.snapshots.fs.IsMissing(w.snapshots.path(w.temp)) {
+	if w.temp == "" || w.snapshots.fs.Deleted() {
 		return w.snapshots.commitUnnamed(w.id, f)
 	}
 	if err := f.Close(); err != nil {
@@ -290,9 +290,7 @@ func (s *snapshots) commit(id snapshotFile, temp string) error {
 	if err := s.fs.SyncDir(s.dir); err != nil {
 		return err
 	}
-	if err := disk.Track(s.fs, s.path(id.name())); err != nil {
-		return err
-	}
+	disk.Track(s.fs, s.path(id.name()))
 	if n := len(s.valid); n > 0 && s.valid[n-1] != id {
 		disk.Ignore(s.fs, s.path(s.valid[n-1].name()))
 	}

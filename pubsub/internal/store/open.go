@@ -118,9 +118,7 @@ func (s *Store) recoverFiles() error {
 			return err
 		}
 		s.addFile(f)
-		if err := disk.Track(s.config.FS, s.path(number)); err != nil {
-			return err
-		}
+		disk.Track(s.config.FS, s.path(number))
 	}
 	last := s.last()
 	c, err := s.scan(last, nil, nil)
