@@ -51,6 +51,6 @@ func (r *replica) loadLag() (lag time.Duration, onlyLoad bool) {
 	if !r.late.applied && now-r.late.received <= limit+sampleInterval*r.config.Election {
 		return 0, false
 	}
-	lag = r.watchdog.machine.ageAt(now, r.applier.index)
+	lag = r.watchdog.lag.ageAt(now, r.applier.index)
 	return lag, lag <= limit
 }

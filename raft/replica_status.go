@@ -77,7 +77,7 @@ func (r *replica) reportProgress() peer.Report {
 	now := r.lock()
 	defer r.mu.Unlock()
 	report := peer.Report{Level: protocolLevel, Version: r.config.Version, Applied: r.applier.index}
-	report.Reason = cmp.Or(r.noLeaderReason(), r.behindReason())
+	report.Reason = cmp.Or(r.noLeaderReason(), r.faultReason())
 	if r.failure != nil {
 		report.Reason = r.failure.Error()
 	}
@@ -108,7 +108,7 @@ func (r *replica) reportProgress() peer.Report {
 		report.SnapshotFailure = failure.Error()
 	}
 	report.Group, report.Saved = r.groupID(), min(c.SavedIndex(), c.CommitIndex())
-	report.SaveAge, report.ApplyAge = r.watchdog.storage.age, r.watchdog.machine.age
+	report.SaveAge, report.ApplyAge = r.watchdog.storage.age, r.watchdog.lag.age
 	return report
 }
 
@@ -140,6 +140,15 @@ func (r *replica) lacksVoters() bool {
 
 // behindReason returns Status.BehindReason. The caller holds mu.
 func (r *replica) behindReason() string {
+	reason := r.faultReason()
+	if lag := r.watchdog.lag.age; reason == "" && lag >= r.watchdog.limit && r.checkRunning() == nil {
+		return describeLag(r.applier.index+1, lag)
+	}
+	return reason
+}
+
+// faultReason is like behindReason, but omits a lag that is no stall. The caller holds mu.
+func (r *replica) faultReason() string {
 	silence := r.host.now() - r.core.LastContact()
 	switch reason := r.watchdog.stallReason(r.applier.toRestore != nil); {
 	case r.closed || r.failure != nil:
