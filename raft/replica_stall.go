@@ -49,23 +49,54 @@ func (p *progressMeter) idleTime(now time.Duration) time.Duration {
 	return now - p.since
 }
 
-// A meteredWriter counts the bytes for a progressMeter.
+// A meteredWriter counts the bytes for a progressMeter. It has the optional interfaces of package io
+// that a bufio.Writer has, because state machines use them to write without allocations.
 type meteredWriter struct {
 	w     io.Writer
 	meter *progressMeter
 }
 
-// Write divides a large slice, so that a slow disk shows progress.
-func (m meteredWriter) Write(b []byte) (total int, err error) {
+func (m meteredWriter) Write(b []byte) (int, error) { return writeInPieces(m, b, io.Writer.Write) }
+
+func (m meteredWriter) WriteString(s string) (int, error) { return writeInPieces(m, s, io.WriteString) }
+
+func (m meteredWriter) WriteByte(b byte) error {
+	w, ok := m.w.(io.ByteWriter)
+	if !ok {
+		_, err := m.Write([]byte{b})
+		return err
+	}
+	m.meter.written.Add(1)
+	return w.WriteByte(b)
+}
+
+func (m meteredWriter) ReadFrom(r io.Reader) (int64, error) {
+	return io.Copy(m.w, meteredReader{r, m.meter})
+}
+
+// writeInPieces divides large data, so that a slow disk shows progress.
+func writeInPieces[T string | []byte](m meteredWriter, data T, write func(io.Writer, T) (int, error)) (total int, err error) {
 	for {
-		piece := b[total:min(len(b), total+slowDiskRate)]
-		n, err := m.w.Write(piece)
+		piece := data[total:min(len(data), total+slowDiskRate)]
+		n, err := write(m.w, piece)
 		m.meter.written.Add(int64(n))
 		total += n
-		if err != nil || n < len(piece) || total == len(b) {
+		if err != nil || n < len(piece) || total == len(data) {
 			return total, err
 		}
 	}
+}
+
+// A meteredReader counts the bytes that meteredWriter.ReadFrom copies.
+type meteredReader struct {
+	r     io.Reader
+	meter *progressMeter
+}
+
+func (m meteredReader) Read(b []byte) (int, error) {
+	n, err := m.r.Read(b)
+	m.meter.written.Add(int64(n))
+	return n, err
 }
 
 // backgroundProgress is about the work for which no entry waits, so that the watchdog misses it. A
