@@ -149,7 +149,7 @@ func (c healthCheck) problem(r peer.Report, unheard bool) (text string, lasting 
 	case r.Flags&peer.ReportStopping != 0:
 		return "the node is stopping", true
 	case r.Reason != "":
-		return r.Reason, r.Flags&peer.ReportStalled != 0
+		return r.Reason, r.Flags&peer.ReportStalled != 0 || c.hasCaughtUp(r)
 	case !c.acceptLag && r.ApplyAge >= stallTimeout*c.local.config.Election:
 		return describeLag(r.Applied+1, r.ApplyAge), true
 	case r.Flags&peer.ReportNoLeader != 0:
@@ -164,4 +164,9 @@ func (c healthCheck) problem(r peer.Report, unheard bool) (text string, lasting 
 		return "the disk of the node does not count yet", false
 	}
 	return "", false
+}
+
+// hasCaughtUp reports whether a node hears from a leader and has applied the committed entries.
+func (c healthCheck) hasCaughtUp(r peer.Report) bool {
+	return r.Flags&peer.ReportNoLeader == 0 && r.Silence <= c.local.config.Election && r.Applied >= c.index
 }

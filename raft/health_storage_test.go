@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"context"
 	"errors"
 	"io/fs"
 	"sync/atomic"
@@ -28,7 +29,7 @@ func (s *measuredStorage) DiskSpace() (free, total uint64, err error) {
 	return 1 << 30, 1 << 31, nil
 }
 
-func TestCanStopDoesNotCountOnAFailedMeasurement(t *testing.T) {
+func TestCanStopDoesNotCountOnLostFiles(t *testing.T) {
 	for name, test := range map[string]struct {
 		err     error
 		delay   time.Duration
@@ -36,7 +37,7 @@ func TestCanStopDoesNotCountOnAFailedMeasurement(t *testing.T) {
 	}{
 		"lost files":            {err: fs.ErrNotExist},
 		"lost files, slow disk": {err: fs.ErrNotExist, delay: 300 * time.Millisecond},
-		"another error":         {err: errBadBlock},
+		"another error":         {err: errBadBlock, healthy: true},
 		"unsupported":           {err: errors.ErrUnsupported, healthy: true},
 		"unsupported, slow":     {err: errors.ErrUnsupported, delay: 300 * time.Millisecond, healthy: true},
 	} {
@@ -72,4 +73,61 @@ func TestCanStopDoesNotCountOnAFailedMeasurement(t *testing.T) {
 			})
 		})
 	}
+}
+
+// startUnmeasured starts a node whose Storage answers DiskSpace with an error.
+func startUnmeasured(w *sim.World, name string, err error, config raft.Config) *raft.Node {
+	storage := &measuredStorage{MemoryStorage: raft.NewMemoryStorage()}
+	storage.err.Store(&err)
+	config.Transport, config.Storage = w.Join(name), storage
+	return must(raft.Start(config))
+}
+
+// runUnmeasured runs f with the leader a and its state machine, in a group of nodes from startUnmeasured.
+func runUnmeasured(t *testing.T, err error, f func(w *sim.World, leader *raft.Node, machine *recorder)) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t, machine := w.T(), &recorder{}
+		leader := startUnmeasured(w, "a", err, raft.Config{StateMachine: machine, Voters: abc})
+		defer leader.Close()
+		for _, name := range []string{"b", "c"} {
+			defer startUnmeasured(w, name, err, raft.Config{StateMachine: &recorder{}, Voters: abc}).Close()
+		}
+		require.NoError(t, leader.Ready(t.Context()))
+		time.Sleep(time.Second)
+		require.NoError(t, leader.TransferLeadership(t.Context(), "a"))
+		time.Sleep(time.Second)
+		f(w, leader, machine)
+	})
+}
+
+func TestLeaderThatHangsHandsOverAfterAFailedMeasurement(t *testing.T) {
+	for _, err := range []error{fs.ErrNotExist, errBadBlock} {
+		runUnmeasured(t, err, func(w *sim.World, leader *raft.Node, machine *recorder) {
+			defer machine.block()()
+			ctx, cancel := context.WithTimeout(w.T().Context(), 10*time.Second)
+			defer cancel()
+			_, _ = leader.Propose(ctx, nil)
+			<-ctx.Done()
+			require.Equal(w.T(), raft.Follower, leader.Status().Role, err)
+		})
+	}
+}
+
+func TestMembersChangeAfterAFailedMeasurement(t *testing.T) {
+	runUnmeasured(t, errBadBlock, func(w *sim.World, leader *raft.Node, _ *recorder) {
+		defer startUnmeasured(w, "d", errBadBlock, raft.Config{StateMachine: &recorder{}}).Close()
+		ctx, cancel := context.WithTimeout(w.T().Context(), time.Minute)
+		defer cancel()
+		require.NoError(w.T(), leader.AddVoter(ctx, "d"))
+		require.NoError(w.T(), leader.Remove(ctx, "c"))
+	})
+}
+
+func TestHealthDoesNotWaitForLostFiles(t *testing.T) {
+	runUnmeasured(t, fs.ErrNotExist, func(w *sim.World, leader *raft.Node, _ *recorder) {
+		began := time.Now()
+		health := must(leader.Health(w.T().Context()))
+		require.Less(w.T(), time.Since(began), raft.DefaultElection/2)
+		require.Negative(w.T(), health.FailureTolerance)
+	})
 }

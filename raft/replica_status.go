@@ -3,7 +3,9 @@ package raft
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"slices"
 	"time"
@@ -64,8 +66,7 @@ func (r *replica) report() peer.Report {
 	switch free, total, err := r.measureDisk(); {
 	case err == nil:
 		report.FreeSpace, report.TotalSpace = free, total
-	case isStorageFailure(err):
-		report.Flags |= peer.ReportStalled
+	case errors.Is(err, fs.ErrNotExist): // without a flag, because the node can still take over
 		report.Reason = cmp.Or(report.Reason, "the node may lose its data when it stops: "+err.Error())
 	}
 	report.Clock = machineClock(r.config.Transport)
