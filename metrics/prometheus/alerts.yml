@@ -201,20 +201,19 @@ groups:
   # They sample it every 15 s. Three rolling restarts in half an hour fire none of them.
   - name: parley-history
     rules:
-      # No node was ready for two of the last five minutes. The labels job, namespace and name identify a
-      # service. If several of your clusters share them, add the label that differs to both lists. A Raft
-      # node without parley_raft_ready, as in an older release, counts as ready while it has a leader.
+      # No node was ready for two of the last five minutes. The rule judges each Raft group by itself, and
+      # fires once for a service, which the labels job, namespace and name identify. If several of your
+      # clusters share them, add the label that differs to both lists. A Raft node without
+      # parley_raft_ready, as in an older release, counts as ready while it has a leader.
       - alert: ParleyNoReadyNode
         expr: |
-          count_over_time((
-            max by (job, namespace, name) (
-              min by (job, namespace, name, instance) ({__name__=~"parley_(raft|quorum|replicate|pbft)_ready"} or parley_raft_has_leader)
-            ) == 0
-          )[5m:15s]) >= 8
+          max by (job, namespace, name) (count_over_time((
+            max by (job, namespace, name, group) ({__name__=~"parley_(raft|quorum|replicate|pbft)_ready"} or parley_raft_has_leader) == 0
+          )[5m:15s])) >= 8
         labels:
           severity: critical
         annotations:
-          summary: "No node of {{ $labels.name }} in the job {{ $labels.job }} is ready."
+          summary: "{{ $labels.name }} in the job {{ $labels.job }}, or one of its groups, has no ready node."
           runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-member-is-unhealthy-or-not-ready
 
       # This rule needs the process collector, which the default registry of the Go client has.

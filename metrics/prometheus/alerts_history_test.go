@@ -165,3 +165,33 @@ func TestRulesOverAWindow(t *testing.T) {
 	}
 	runPromtool(t, tests.String())
 }
+
+func TestNoReadyNodeJudgesEachGroup(t *testing.T) {
+	const (
+		always = "1x40"
+		late   = "0x20 1x20"
+		fires  = `{labels: '{alertname="ParleyNoReadyNode"}', value: 1}`
+	)
+	var tests strings.Builder
+	for _, test := range []struct {
+		name   string
+		groups map[string][]string // the values of the metric on each node
+		alerts string
+	}{
+		{"each node catches up in another group", map[string][]string{"a": {late, always}, "b": {always, late}}, ""},
+		{"two groups have short outages", map[string][]string{"a": {"0x5 1x34"}, "b": {"1x7 0x5 1x26"}}, ""},
+		{"one group of a server has no ready node", map[string][]string{"state": {late, late}, "leases": {always, always}}, fires},
+	} {
+		for _, metric := range []string{"parley_raft_ready", "parley_raft_has_leader"} {
+			fmt.Fprintf(&tests, "\n  - name: %s, by %s\n    interval: %v\n    input_series:", test.name, metric, scrapeInterval)
+			for group, nodes := range test.groups {
+				for node, values := range nodes {
+					labels := fmt.Sprintf(`job="stock", instance="%d", name="stock", group=%q`, node, group)
+					fmt.Fprintf(&tests, "\n      - {series: '%s{%s}', values: %s}", metric, labels, values)
+				}
+			}
+			fmt.Fprintf(&tests, historyTest, 10*time.Minute, test.alerts)
+		}
+	}
+	runPromtool(t, tests.String())
+}
