@@ -25,7 +25,7 @@ type healthCheck struct {
 	leader string
 	index  uint64
 
-	acceptLag bool // a member may be behind if it is not stalled, so that load prevents no membership change
+	countLag bool // a steady backlog is a problem too, and not only a stall
 }
 
 // startHealthCheck gives the group an election timeout to confirm its leader.
@@ -150,7 +150,7 @@ func (c healthCheck) problem(r peer.Report, unheard bool) (text string, lasting 
 		return "the node is stopping", true
 	case r.Reason != "":
 		return r.Reason, r.Flags&peer.ReportStalled != 0 || c.hasCaughtUp(r)
-	case !c.acceptLag && r.ApplyAge >= stallTimeout*c.local.config.Election:
+	case c.countLag && r.ApplyAge >= stallTimeout*c.local.config.Election:
 		return describeLag(r.Applied+1, r.ApplyAge), true
 	case r.Flags&peer.ReportNoLeader != 0:
 		return "the node knows no leader", false

@@ -224,15 +224,20 @@ func runWithBacklog(t *testing.T, f func(t *testing.T, g *busyGroup, clients int
 	}
 }
 
+// addBusyLearner starts clients, and then adds the learner d.
+func (g *busyGroup) addBusyLearner(clients int) {
+	g.load(clients, time.Minute)
+	time.Sleep(10 * time.Second) // so that the learner begins with a backlog, and keeps it
+	machine := &costlyMachine{}
+	machine.cost.Store(int64(100 * time.Millisecond))
+	g.nodes["d"] = must(raft.Start(raft.Config{Transport: g.Join("d"), Storage: raft.NewMemoryStorage(), StateMachine: machine}))
+	require.NoError(g.t, g.nodes["a"].AddLearner(g.ctx, "d"))
+	time.Sleep(20 * time.Second)
+}
+
 func TestAddVoterEndsUnderLoad(t *testing.T) {
 	runWithBacklog(t, func(t *testing.T, g *busyGroup, clients int) {
-		g.load(clients, time.Minute)
-		time.Sleep(10 * time.Second) // so that the learner begins with a backlog, and keeps it
-		machine := &costlyMachine{}
-		machine.cost.Store(int64(100 * time.Millisecond))
-		g.nodes["d"] = must(raft.Start(raft.Config{Transport: g.Join("d"), Storage: raft.NewMemoryStorage(), StateMachine: machine}))
-		require.NoError(t, g.nodes["a"].AddLearner(g.ctx, "d"))
-		time.Sleep(20 * time.Second)
+		g.addBusyLearner(clients)
 		ctx, cancel := context.WithTimeout(g.ctx, 2*time.Minute)
 		defer cancel()
 		require.NoError(t, g.nodes["a"].AddVoter(ctx, "d"))
@@ -282,6 +287,17 @@ func TestStatusShowsASteadyBacklog(t *testing.T) {
 		for range 30 {
 			require.Contains(t, g.nodes["b"].Status().BehindReason, "for the state machine")
 			time.Sleep(700 * time.Millisecond)
+		}
+	})
+}
+
+// A caller waits for a learner without a problem before it promotes the learner with Reconfigure.
+func TestBusyLearnerIsHealthyAtTimes(t *testing.T) {
+	runWithBacklog(t, func(t *testing.T, g *busyGroup, clients int) {
+		g.addBusyLearner(clients)
+		for must(g.nodes["a"].Health(g.ctx)).Members[3].Problem != "" {
+			require.Less(t, g.Elapsed(), 3*time.Minute)
+			time.Sleep(time.Second)
 		}
 	})
 }
