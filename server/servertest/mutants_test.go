@@ -14,7 +14,7 @@ func TestMutants(t *testing.T) {
 	const test = "TestServiceKeepsTheRules"
 	mutant.Check(t, *plantBugs, []mutant.Bug{
 		{
-			Test: test, Name: "a wrong clock ends the other servers", Seed: 21, Want: "exits without a fault of its own",
+			Test: test, Name: "a wrong clock ends a server and stops the job", Seed: 5, Want: "invariant 3(?s:.*)exits: lease: invalid: the slot",
 			File: "../../raft/lease/serve_slots.go", Old: "m.clock.read(m.ctx, m.voters)", New: "groupTime{now: m.clock.local().wall}",
 			Also: []mutant.Edit{
 				{File: "../../raft/lease/every.go", Old: "groupNow, finished := time.Unix(0, a.now),", New: "groupNow, finished := answered.wall,"},
@@ -22,7 +22,7 @@ func TestMutants(t *testing.T) {
 			},
 		},
 		{
-			Test: test, Name: "Barrier vouches for the data of a backup", Seed: 22, Want: "invariant 1",
+			Test: test, Name: "Barrier vouches for the data of a backup", Seed: 631, Want: "invariant 1",
 			File: "../../raft/replica_reads.go", Old: "applied && !r.published.founded", New: "false",
 			Also: []mutant.Edit{{File: "../../raft/core/core.go", Old: "case c.contradictsBackup(m):", New: "case false:"}},
 		},
@@ -35,8 +35,40 @@ func TestMutants(t *testing.T) {
 			File: "../../raft/retention.go", Old: "r.target = max(1, ", New: "r.target = max(0, ",
 		},
 		{
+			Test: test, Name: "the only voter takes no snapshot before it adds a node", Seed: 16, Want: "their states differ",
+			File: "../../raft/replica_first_snapshot.go", Old: "if !r.needsFirstSnapshot(w.next) {", New: "if true {",
+		},
+		{
 			Test: test, Name: "the log is not synced", Seed: 37, Want: "invariant",
 			File: "../../internal/segment/writer.go", Old: "if w.synced == w.end {\n\t\treturn nil", New: "if true {\n\t\treturn nil",
+		},
+		{
+			Test: test, Name: "a failure of DNS makes all nodes unready", Seed: 187, Want: "invariant 3.*(?s:.*)DNS is down",
+			File: "../server.go", Old: "s.Cluster.CheckReady, Optional: true", New: "func(context.Context) error { return s.Cluster.Status().DiscoverErr }",
+		},
+		{
+			Test: test, Name: "the log does not notice deleted files", Seed: 8, Want: "has not reported storage_failed",
+			File: "../../raft/wal/lost.go", Old: "err := l.checkFiles(); err != nil", New: "err := l.checkFiles(); false",
+		},
+		{
+			Test: test, Name: "a snapshot that hangs is no failure", Seed: 18, Want: "has not reported snapshot_failed",
+			File: "../../raft/replica_snapshot.go", Old: "r.backgroundStall(r.host.now()), ", New: "",
+		},
+		{
+			Test: test, Name: "the leader does not send a lost entry again", Seed: 6, Want: "has not caught up",
+			File: "../../raft/core/replication.go", Old: "c.forgetMatch(p) //", New: "//",
+		},
+		{
+			Test: test, Name: "a refusal of another group leaves no record", Seed: 2, Want: "has not reported other_cluster",
+			File: "../../raft/core/other_groups.go", Old: "c.recordOtherGroup(m.From)", New: "",
+		},
+		{
+			Test: test, Name: "backups with the same index and term count as equal", Seed: 4, Want: "have formed one group",
+			File: "../../raft/replica_start.go", Old: "config.BackupChecksum = checksum", New: "_ = checksum",
+		},
+		{
+			Test: test, Name: "the handshake ignores the name of the cluster", Seed: 14, Want: "invariant 12",
+			File: "../config.go", Old: "Cluster: c.Cluster, ", New: "",
 		},
 	})
 }
