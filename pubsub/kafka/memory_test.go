@@ -101,32 +101,71 @@ func (c *cluster) stopPartitions(n int32) {
 	}
 }
 
+// hotKeys are the ways in which the records of one key pile up.
+func hotKeys() map[string]func(context.Context) error {
+	return map[string]func(context.Context) error{
+		"postponed": func(context.Context) error { return pubsub.Postpone(nil, 24*time.Hour) },
+		"slow":      func(ctx context.Context) error { return wait.Sleep(ctx, 2*time.Second) },
+	}
+}
+
 // Partition 0 is healthy, and its handlers need 2.5 s. Partition 1 is quiet, so Kafka holds each
 // fetch that lacks partition 0.
 func TestStoppedPartitionsDoNotSlowTheOthers(t *testing.T) {
 	const stopped, records = 6, 2000
-	inCluster(t, 2+stopped, func(t *testing.T, c *cluster) {
-		p := c.start(pubsub.Group{Concurrent: 16}, func(ctx context.Context, m pubsub.Message) error {
-			if id, _ := Split(m.Offset); id != 0 {
-				return pubsub.Postpone(nil, 24*time.Hour)
-			}
-			return wait.Sleep(ctx, 20*time.Millisecond)
+	for name, handleHotKey := range hotKeys() {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 2+stopped, func(t *testing.T, c *cluster) {
+				var handled atomic.Int64
+				c.start(pubsub.Group{Concurrent: 16 + stopped}, func(ctx context.Context, m pubsub.Message) error {
+					if id, _ := Split(m.Offset); id != 0 {
+						return handleHotKey(ctx)
+					}
+					defer handled.Add(1)
+					return wait.Sleep(ctx, 20*time.Millisecond)
+				})
+				c.stopPartitions(stopped)
+				producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
+				require.NoError(t, producer.ProduceSync(t.Context(), padded(numbered(0, records, records), 10<<10)...).FirstErr())
+				time.Sleep(5 * time.Second)
+				require.EqualValues(t, records, handled.Load())
+			}, kfake.Ports(19092))
 		})
-		c.stopPartitions(stopped)
-		producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
-		require.NoError(t, producer.ProduceSync(t.Context(), padded(numbered(0, records, records), 10<<10)...).FirstErr())
-		time.Sleep(5 * time.Second)
-		require.Equal(t, records, len(p.numbers()))
-	}, kfake.Ports(19092))
+	}
 }
 
 // Each partition gets a part of the reserve before it stops, and keeps that.
 func TestPartitionsThatStopOneAfterTheOtherFitTheReserve(t *testing.T) {
 	const stopped = 30
-	inCluster(t, 2+stopped, func(t *testing.T, c *cluster) {
-		p := c.start(pubsub.Group{}, postponing(isZero))
-		c.stopPartitions(stopped)
-		require.Less(t, p.unsettledBytes(), memoryBudget+reserveBytes+stopped<<20)
+	for name, handleHotKey := range hotKeys() {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 2+stopped, func(t *testing.T, c *cluster) {
+				p := c.start(pubsub.Group{}, func(ctx context.Context, _ pubsub.Message) error { return handleHotKey(ctx) })
+				c.stopPartitions(stopped)
+				require.Less(t, p.unsettledBytes(), memoryBudget+reserveBytes+stopped<<20)
+			}, kfake.Ports(19092))
+		})
+	}
+}
+
+// The records of each key arrive steadily, so the partitions stop at their shares, below 32 MiB.
+func TestPartitionsThatStopBehindHangingHandlersAreAProblem(t *testing.T) {
+	const partitions = 3
+	inCluster(t, partitions, func(t *testing.T, c *cluster) {
+		end := make(chan struct{})
+		defer close(end)
+		p := c.start(pubsub.Group{Concurrent: 64}, func(context.Context, pubsub.Message) error {
+			<-end
+			return nil
+		})
+		for i := range 40 {
+			for id := range int32(partitions) {
+				c.produceTo(id, padded(numbered(10*i, 10, 1), 100<<10)...)
+			}
+			time.Sleep(100 * time.Millisecond)
+		}
+		time.Sleep(2 * logEndInterval)
+		require.ErrorContains(t, p.Err(), "(3 partitions have stopped)")
 	}, kfake.Ports(19092))
 }
 

@@ -45,7 +45,7 @@ type partition struct {
 
 	version, committed uint64 // they differ if the checkpoint has changed since the last commit
 	paused, leaving    bool
-	isStuck            bool // at the latest division of the budget, its records had long waited behind a failed head
+	isStuck            bool // at the latest division of the budget, it had many unsettled records, or they had long waited behind a failed head
 }
 
 // A keyQueue has the unsettled records of a key. The first is the head.
@@ -243,6 +243,15 @@ func (p *partition) hasFailedHead() bool {
 		}
 	}
 	return false
+}
+
+// isMostlyWaiting reports whether the records behind the heads take more memory than the heads.
+func (p *partition) isMostlyWaiting() bool {
+	heads := 0
+	for _, r := range p.heads {
+		heads += r.size
+	}
+	return p.bytes > 2*heads
 }
 
 // unread returns the first offset that may have a record which is not fetched.

@@ -52,7 +52,8 @@ func (w *window) updatePauses() {
 	w.unusedBytes, w.stuckBytes, w.backlogs = memoryBudget, 0, 0
 	for _, p := range w.order {
 		w.unusedBytes -= p.size()
-		p.isStuck = p.size() >= minShare && now.Sub(p.movedAt) >= stuckAfter && p.hasFailedHead()
+		isBlocked := p.size() >= minShare && now.Sub(p.movedAt) >= stuckAfter && p.hasFailedHead()
+		p.isStuck = isBlocked || p.bytes >= maxFetchedBytes
 		if p.isStuck {
 			w.stuckBytes += p.size()
 			continue
