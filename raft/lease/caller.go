@@ -147,7 +147,7 @@ func (c *caller) retry(ctx context.Context, f func(ctx context.Context) error) (
 
 func (c *caller) noAnswer(reason error) error {
 	if denial, _ := c.denials.current(); denial != "" && !errors.Is(reason, transport.ErrDenied) {
-		reason = fmt.Errorf("%w; last attempt: %s", reason, denial)
+		reason = fmt.Errorf("%w; last attempt: %w: %s", reason, transport.ErrDenied, denial)
 	}
 	return fmt.Errorf("lease: no answer from the group: nodes %q: %w", c.seeds, reason)
 }

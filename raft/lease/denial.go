@@ -99,7 +99,7 @@ func (d *denials) repeatWhileDenied(ctx context.Context, f func() error) error {
 			return err
 		}
 		if !d.pause(ctx) {
-			return fmt.Errorf("%w; last attempt: %s", contexterror.Of(ctx), err.Error())
+			return fmt.Errorf("%w; last attempt: %w", contexterror.Of(ctx), err)
 		}
 	}
 }

@@ -169,6 +169,27 @@ func TestLoopsOutlastADenial(t *testing.T) {
 	}
 }
 
+func TestTimeoutDuringADenialMatchesErrDenied(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		l, _ := w.connectDenied(group...)
+		job := func(context.Context, time.Time, Token) error { return nil }
+		for name, call := range map[string]func(context.Context) error{
+			"List": func(ctx context.Context) error {
+				_, err := l.List(ctx, "")
+				return err
+			},
+			"Every": func(ctx context.Context) error { return l.Every(ctx, "x", time.Second, job) },
+			"Lead":  func(ctx context.Context) error { return l.Lead(ctx, "x", nil) },
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
+			err := call(ctx)
+			cancel()
+			require.ErrorIs(t, err, context.DeadlineExceeded, name)
+			require.ErrorIs(t, err, transport.ErrDenied, name)
+		}
+	})
+}
+
 func TestCloseEndsLoopsThatAreDenied(t *testing.T) {
 	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
 		l, _ := w.connectDenied(group...)
