@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"io"
@@ -221,7 +222,7 @@ func TestLateFailureOfTheSnapshotForNewNodes(t *testing.T) {
 		attempts int    // of AddVoter
 	}{
 		"after the change":     {nil, 1},
-		"during the next call": {[]byte{1}, 2},
+		"during the next call": {make([]byte, 128<<10), 2},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, noFaults, func(w *sim.World) {
@@ -247,6 +248,56 @@ func TestLateFailureOfTheSnapshotForNewNodes(t *testing.T) {
 				time.Sleep(10 * time.Second)
 				require.NoError(t, a.Status().SnapshotFailure)
 			})
+		})
+	}
+}
+
+func TestOldFailureDoesNotSkipTheSnapshotForNewNodes(t *testing.T) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t, added := w.T(), &recorder{}
+		failure := errNoState
+		filled := &delayedSnapshot{recorder: recorder{commands: []string{"earlier"}, indices: []uint64{0}}}
+		filled.before = func(context.Context) error {
+			time.Sleep(2 * time.Second)
+			defer func() { failure = nil }()
+			return failure
+		}
+		a, b := startPair(w, raft.Config{Storage: raft.NewMemoryStorage()}, filled, added)
+		defer a.Close()
+		defer b.Close()
+		require.NoError(t, a.Ready(t.Context()))
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		require.Error(t, a.AddVoter(ctx, "b"))
+		time.Sleep(2 * time.Minute)
+		require.NoError(t, a.AddVoter(t.Context(), "b"))
+		require.NoError(t, b.Barrier(t.Context()))
+		require.Equal(t, []string{"earlier"}, added.applied())
+	})
+}
+
+// bufio.NewWriter and csv.NewWriter return or use the buffer of the node, so a program may lack Flush.
+func TestNodeFlushesTheBufferOfASnapshot(t *testing.T) {
+	forgetFlush := func() (func(io.Writer) error, error) {
+		return func(w io.Writer) error {
+			_, err := bufio.NewWriter(w).WriteString("the last row")
+			return err
+		}, nil
+	}
+	for _, requested := range []bool{false, true} {
+		sim.Run(t, noFaults, func(w *sim.World) {
+			t, storage := w.T(), raft.NewMemoryStorage()
+			a, b := startPair(w, raft.Config{Storage: storage}, &stubbedRecorder{snapshot: forgetFlush}, &stubbedRecorder{})
+			defer a.Close()
+			defer b.Close()
+			require.NoError(t, a.Ready(t.Context()))
+			if requested {
+				require.NoError(t, a.Snapshot(t.Context()))
+			}
+			require.NoError(t, a.AddLearner(t.Context(), "b"))
+			saved := must(storage.OpenSnapshot())
+			defer saved.Close()
+			require.Contains(t, string(must(io.ReadAll(io.NewSectionReader(saved, 0, saved.Size())))), "the last row")
 		})
 	}
 }

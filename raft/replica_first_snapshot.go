@@ -28,8 +28,9 @@ type firstSnapshotWait struct {
 // A firstSnapshot is the request of a firstSnapshotWait to the applier. Unless the log or a caller
 // needs that snapshot too, it is optional: its failure is no failure of the node.
 type firstSnapshot struct {
-	due     bool
-	failure error // stays until a wait has seen it, because the wait that has asked may have ended
+	due      bool
+	failure  error // is kept for the next wait, because the wait that has asked may have ended
+	failedAt time.Duration
 }
 
 var errEmptySnapshot = errors.New("it has written nothing")
@@ -42,7 +43,7 @@ func trySnapshot(machine StateMachine, meter *progressMeter) (write func(io.Writ
 	writeState, err := machine.Snapshot()
 	return func(w io.Writer) (err error) {
 		defer recoverAsError(&err)
-		err = writeState(w)
+		err = withBuffer(writeState)(w)
 		if err == nil && meter.written.Load() == 0 {
 			return errEmptySnapshot
 		}
@@ -89,6 +90,9 @@ func (r *replica) advanceFirstSnapshot(w *firstSnapshotWait) (done bool) {
 		limit += time.Duration(meter.written.Load()/slowDiskRate) * time.Second // to sync these bytes
 	}
 	first := &r.applier.first
+	if now-first.failedAt > minBackgroundStall {
+		first.failure = nil // its cause may have gone
+	}
 	cause := cmp.Or(work.failure, first.failure)
 	first.failure = nil
 	if errors.Is(cause, errEmptySnapshot) {

@@ -63,7 +63,8 @@ func (r *replica) snapshotState(optional bool) (write func(io.Writer) error, err
 		return trySnapshot(r.config.StateMachine, &r.background.snapshot)
 	}
 	r.machine.resetSnapshotCount()
-	return r.config.StateMachine.Snapshot()
+	write, err = r.config.StateMachine.Snapshot()
+	return withBuffer(write), err
 }
 
 // finishSnapshot logs the result of a snapshot, and returns it to the callers of
@@ -76,7 +77,7 @@ func (r *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan er
 		failure = nil // only the callers have wanted this snapshot, and they get the error
 	}
 	if optional {
-		r.applier.first.failure = err
+		r.applier.first.failure, r.applier.first.failedAt = err, now
 		failure = nil // the log needs no snapshot yet, so the node does not repeat it
 	}
 	work.finish(now, r.config.Election, failure)

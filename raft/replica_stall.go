@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"bufio"
 	"fmt"
 	"io"
 	"log/slog"
@@ -49,54 +50,35 @@ func (p *progressMeter) idleTime(now time.Duration) time.Duration {
 	return now - p.since
 }
 
-// A meteredWriter counts the bytes for a progressMeter. It has the optional interfaces of package io
-// that a bufio.Writer has, because state machines use them to write without allocations.
+// A meteredWriter counts the bytes for a progressMeter.
 type meteredWriter struct {
 	w     io.Writer
 	meter *progressMeter
 }
 
-func (m meteredWriter) Write(b []byte) (int, error) { return writeInPieces(m, b, io.Writer.Write) }
-
-func (m meteredWriter) WriteString(s string) (int, error) { return writeInPieces(m, s, io.WriteString) }
-
-func (m meteredWriter) WriteByte(b byte) error {
-	w, ok := m.w.(io.ByteWriter)
-	if !ok {
-		_, err := m.Write([]byte{b})
-		return err
-	}
-	m.meter.written.Add(1)
-	return w.WriteByte(b)
-}
-
-func (m meteredWriter) ReadFrom(r io.Reader) (int64, error) {
-	return io.Copy(m.w, meteredReader{r, m.meter})
-}
-
-// writeInPieces divides large data, so that a slow disk shows progress.
-func writeInPieces[T string | []byte](m meteredWriter, data T, write func(io.Writer, T) (int, error)) (total int, err error) {
+// Write divides a large slice, so that a slow disk shows progress.
+func (m meteredWriter) Write(b []byte) (total int, err error) {
 	for {
-		piece := data[total:min(len(data), total+slowDiskRate)]
-		n, err := write(m.w, piece)
+		piece := b[total:min(len(b), total+slowDiskRate)]
+		n, err := m.w.Write(piece)
 		m.meter.written.Add(int64(n))
 		total += n
-		if err != nil || n < len(piece) || total == len(data) {
+		if err != nil || n < len(piece) || total == len(b) {
 			return total, err
 		}
 	}
 }
 
-// A meteredReader counts the bytes that meteredWriter.ReadFrom copies.
-type meteredReader struct {
-	r     io.Reader
-	meter *progressMeter
-}
-
-func (m meteredReader) Read(b []byte) (int, error) {
-	n, err := m.r.Read(b)
-	m.meter.written.Add(int64(n))
-	return n, err
+// withBuffer gives a state machine a bufio.Writer, and flushes it. bufio.NewWriter and csv.NewWriter
+// reuse such a writer, so a state machine that never calls Flush depends on this.
+func withBuffer(write func(io.Writer) error) func(io.Writer) error {
+	return func(w io.Writer) error {
+		buffered := bufio.NewWriterSize(w, 64<<10)
+		if err := write(buffered); err != nil {
+			return err
+		}
+		return buffered.Flush()
+	}
 }
 
 // backgroundProgress is about the work for which no entry waits, so that the watchdog misses it. A

@@ -1,10 +1,7 @@
 package raft
 
 import (
-	"bufio"
 	"bytes"
-	"io"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -30,31 +27,4 @@ func TestOneLargeWriteShowsProgress(t *testing.T) {
 	require.Equal(t, len(data), n)
 	require.True(t, bytes.Equal(data, w.Bytes()))
 	require.Equal(t, []int64{0, slowDiskRate}, w.shown)
-}
-
-func TestSnapshotWriterCountsEachKindOfWrite(t *testing.T) {
-	var out bytes.Buffer
-	var meter progressMeter
-	buffered := bufio.NewWriter(&out)
-	var w io.Writer = meteredWriter{buffered, &meter}
-	require.Implements(t, (*io.ByteWriter)(nil), w)
-	require.Implements(t, (*io.ReaderFrom)(nil), w)
-
-	require.NoError(t, w.(io.ByteWriter).WriteByte('a'))
-	_, err := io.WriteString(w, "bc")
-	require.NoError(t, err)
-	copied, err := w.(io.ReaderFrom).ReadFrom(strings.NewReader("def"))
-	require.NoError(t, err)
-	require.EqualValues(t, 3, copied)
-	require.NoError(t, buffered.Flush())
-	require.Equal(t, "abcdef", out.String())
-	require.EqualValues(t, 6, meter.written.Load())
-}
-
-func TestSnapshotWriterDoesNotAllocate(t *testing.T) {
-	var w io.Writer = meteredWriter{bufio.NewWriter(io.Discard), &progressMeter{}}
-	require.Zero(t, testing.AllocsPerRun(100, func() {
-		_, _ = io.WriteString(w, "key")
-		_ = w.(io.ByteWriter).WriteByte('=')
-	}))
 }

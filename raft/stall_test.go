@@ -19,7 +19,7 @@ type hangingPart struct {
 	*raft.MemoryStorage
 	step    string
 	release chan struct{}
-	pause   time.Duration // after each byte of the state
+	pause   time.Duration // after each part of the state
 }
 
 func (p *hangingPart) reach(step string) {
@@ -39,7 +39,7 @@ func (p *hangingPart) Snapshot() (func(io.Writer) error, error) {
 	return func(w io.Writer) error {
 		p.reach("write")
 		for range 5 {
-			if _, err := w.Write([]byte{1}); err != nil {
+			if _, err := w.Write(make([]byte, 128<<10)); err != nil {
 				return err
 			}
 			time.Sleep(p.pause)
