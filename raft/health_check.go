@@ -24,8 +24,6 @@ type healthCheck struct {
 	group  uint64        // the id; 0 if it is unknown
 	leader string
 	index  uint64
-
-	countLag bool // a steady backlog is a problem too, and not only a stall
 }
 
 // startHealthCheck gives the group an election timeout to confirm its leader.
@@ -150,8 +148,6 @@ func (c healthCheck) problem(r peer.Report, unheard bool) (text string, lasting 
 		return "the node is stopping", true
 	case r.Reason != "":
 		return r.Reason, r.Flags&peer.ReportStalled != 0 || c.hasCaughtUp(r)
-	case c.countLag && r.ApplyAge >= stallTimeout*c.local.config.Election:
-		return describeLag(r.Applied+1, r.ApplyAge), true
 	case r.Flags&peer.ReportNoLeader != 0:
 		return "the node knows no leader", false
 	case disk.IsFull(r.FreeSpace, r.TotalSpace): // the node stops when a save fails

@@ -10,9 +10,12 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )
+
+var errLostFiles = disk.Lost("data")
 
 // A measuredStorage answers DiskSpace with an error, after a delay.
 type measuredStorage struct {
@@ -35,8 +38,9 @@ func TestCanStopDoesNotCountOnLostFiles(t *testing.T) {
 		delay   time.Duration
 		healthy bool
 	}{
-		"lost files":            {err: fs.ErrNotExist},
-		"lost files, slow disk": {err: fs.ErrNotExist, delay: 300 * time.Millisecond},
+		"lost files":            {err: errLostFiles},
+		"lost files, slow disk": {err: errLostFiles, delay: 300 * time.Millisecond},
+		"a missing folder":      {err: fs.ErrNotExist, healthy: true},
 		"another error":         {err: errBadBlock, healthy: true},
 		"unsupported":           {err: errors.ErrUnsupported, healthy: true},
 		"unsupported, slow":     {err: errors.ErrUnsupported, delay: 300 * time.Millisecond, healthy: true},
@@ -44,8 +48,8 @@ func TestCanStopDoesNotCountOnLostFiles(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, noFaults, func(w *sim.World) {
 				t, nodes := w.T(), map[string]*raft.Node{}
-				disk := &measuredStorage{MemoryStorage: raft.NewMemoryStorage(), delay: test.delay}
-				storages := map[string]raft.Storage{"a": raft.NewMemoryStorage(), "b": raft.NewMemoryStorage(), "c": disk}
+				storage := &measuredStorage{MemoryStorage: raft.NewMemoryStorage(), delay: test.delay}
+				storages := map[string]raft.Storage{"a": raft.NewMemoryStorage(), "b": raft.NewMemoryStorage(), "c": storage}
 				for _, name := range abc {
 					nodes[name] = must(raft.Start(raft.Config{Transport: w.Join(name), Storage: storages[name], StateMachine: &recorder{}, Voters: abc}))
 					defer nodes[name].Close()
@@ -59,7 +63,7 @@ func TestCanStopDoesNotCountOnLostFiles(t *testing.T) {
 				require.NoError(t, canStop())
 
 				time.Sleep(time.Second)
-				disk.err.Store(&test.err)
+				storage.err.Store(&test.err)
 				if test.healthy {
 					require.NoError(t, canStop())
 				} else {
@@ -68,7 +72,7 @@ func TestCanStopDoesNotCountOnLostFiles(t *testing.T) {
 				must(nodes["c"].Propose(t.Context(), nil))
 
 				time.Sleep(time.Second)
-				disk.err.Store(nil)
+				storage.err.Store(nil)
 				require.NoError(t, canStop())
 			})
 		})
@@ -101,7 +105,7 @@ func runUnmeasured(t *testing.T, err error, f func(w *sim.World, leader *raft.No
 }
 
 func TestLeaderThatHangsHandsOverAfterAFailedMeasurement(t *testing.T) {
-	for _, err := range []error{fs.ErrNotExist, errBadBlock} {
+	for _, err := range []error{errLostFiles, errBadBlock} {
 		runUnmeasured(t, err, func(w *sim.World, leader *raft.Node, machine *recorder) {
 			defer machine.block()()
 			ctx, cancel := context.WithTimeout(w.T().Context(), 10*time.Second)
@@ -124,7 +128,7 @@ func TestMembersChangeAfterAFailedMeasurement(t *testing.T) {
 }
 
 func TestHealthDoesNotWaitForLostFiles(t *testing.T) {
-	runUnmeasured(t, fs.ErrNotExist, func(w *sim.World, leader *raft.Node, _ *recorder) {
+	runUnmeasured(t, errLostFiles, func(w *sim.World, leader *raft.Node, _ *recorder) {
 		began := time.Now()
 		health := must(leader.Health(w.T().Context()))
 		require.Less(w.T(), time.Since(began), raft.DefaultElection/2)

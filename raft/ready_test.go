@@ -301,3 +301,15 @@ func TestBusyLearnerIsHealthyAtTimes(t *testing.T) {
 		}
 	})
 }
+
+// An alert of the severity critical fires if FailureTolerance is negative for two minutes.
+func TestBusyVotersAreNoLostMajority(t *testing.T) {
+	runBusyGroup(t, func(t *testing.T, g *busyGroup) {
+		g.load(80, time.Minute)
+		time.Sleep(20 * time.Second)
+		for must(g.nodes["b"].Health(g.ctx)).FailureTolerance < 0 {
+			require.Less(t, g.Elapsed(), 2*time.Minute)
+			time.Sleep(time.Second)
+		}
+	})
+}

@@ -5,12 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"log/slog"
 	"slices"
 	"time"
 
 	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/release"
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/peer"
@@ -66,7 +66,7 @@ func (r *replica) report() peer.Report {
 	switch free, total, err := r.measureDisk(); {
 	case err == nil:
 		report.FreeSpace, report.TotalSpace = free, total
-	case errors.Is(err, fs.ErrNotExist): // without a flag, because the node can still take over
+	case errors.Is(err, disk.ErrLost): // without a flag, because the node can still take over
 		report.Reason = cmp.Or(report.Reason, "the node may lose its data when it stops: "+err.Error())
 	}
 	report.Clock = machineClock(r.config.Transport)
