@@ -35,6 +35,9 @@ type Probe struct {
 	done     chan struct{} // of the running measurement, or nil
 	deadline time.Time
 	last     error
+	slow     bool // the last measurement has taken longer than probeWait
+	closed   bool
+	running  sync.WaitGroup
 }
 
 // Failure is like the function Failure for the method DiskSpace of a storage, which is optional. If
@@ -60,10 +63,13 @@ func (p *Probe) Failure(storage any) error {
 func (p *Probe) join(storage measurable) (done <-chan struct{}, deadline time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.done == nil {
+	if p.done == nil && !p.closed {
 		p.done, p.deadline = make(chan struct{}), time.Now().Add(probeWait)
 		p.work.Step()
-		go p.measure(storage)
+		p.running.Go(func() { p.measure(storage) })
+	}
+	if p.slow || p.closed {
+		return p.done, time.Time{}
 	}
 	return p.done, p.deadline
 }
@@ -75,4 +81,13 @@ func (p *Probe) measure(storage measurable) {
 	p.work.End()
 	close(p.done)
 	p.done, p.last = nil, err
+	p.slow = time.Now().After(p.deadline)
+}
+
+// Close waits for the running measurement, and prevents further ones.
+func (p *Probe) Close() {
+	p.mu.Lock()
+	p.closed = true
+	p.mu.Unlock()
+	p.running.Wait()
 }

@@ -44,3 +44,26 @@ func TestProbeDoesNotWaitForADiskThatHangs(t *testing.T) {
 		require.NoError(t, probe.Failure(storage))
 	})
 }
+
+func TestProbeWaitsOnceForASlowDiskAndEndsWithClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var probe disk.Probe
+		measurements := 0
+		storage := measuredBy(func() (free, total uint64, err error) {
+			time.Sleep(150 * time.Millisecond)
+			measurements++
+			return 0, 0, nil
+		})
+		require.NoError(t, probe.Failure(storage))
+		time.Sleep(time.Second)
+		start := time.Now()
+		require.NoError(t, probe.Failure(storage))
+		require.Zero(t, time.Since(start))
+
+		probe.Close()
+		require.Equal(t, 2, measurements)
+		require.NoError(t, probe.Failure(storage))
+		time.Sleep(time.Second)
+		require.Equal(t, 2, measurements)
+	})
+}

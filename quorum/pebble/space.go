@@ -37,7 +37,7 @@ func (s *Storage) DiskSpace() (free, total uint64, err error) {
 }
 
 func (s *Storage) checkFiles() error {
-	if s.watched != nil {
+	if s.watched != nil && !s.files.isClosing() {
 		if err := s.watched.names.Check(); err != nil {
 			return err
 		}
@@ -139,6 +139,15 @@ func (f *pausingFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fil
 
 // Unwrap implements vfs.FS.
 func (f *pausingFS) Unwrap() vfs.FS { return f.FS }
+
+func (f *pausingFS) isClosing() bool {
+	select {
+	case <-f.closing:
+		return true
+	default:
+		return false
+	}
+}
 
 func (f *pausingFS) awaitEndOfPause() {
 	f.mu.Lock()

@@ -53,6 +53,14 @@ func TestEachLostFileIsReported(t *testing.T) {
 	}
 }
 
+func TestClosedStorageReportsNoLostFiles(t *testing.T) {
+	dir := t.TempDir()
+	s := openWithTable(t, dir)
+	require.NoError(t, s.Close())
+	require.NoError(t, mustOpen(t, dir).Close())
+	require.NoError(t, spaceError(s))
+}
+
 // putUntilNextLog writes keys until one has begun a new log or fails. It returns how many it has written.
 func putUntilNextLog(s *Storage, size int) (n int, err error) {
 	for log := s.watched.newestLog(); s.watched.newestLog() == log; n++ {
