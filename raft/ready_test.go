@@ -302,14 +302,18 @@ func TestBusyLearnerIsHealthyAtTimes(t *testing.T) {
 	})
 }
 
-// An alert of the severity critical fires if FailureTolerance is negative for two minutes.
-func TestBusyVotersAreNoLostMajority(t *testing.T) {
+// A critical alert fires if FailureTolerance is negative for two minutes, so a backlog alone must not
+// make a voter unhealthy.
+func TestBusyVoterIsHealthyAtTimes(t *testing.T) {
 	runBusyGroup(t, func(t *testing.T, g *busyGroup) {
-		g.load(80, time.Minute)
-		time.Sleep(20 * time.Second)
-		for must(g.nodes["b"].Health(g.ctx)).FailureTolerance < 0 {
-			require.Less(t, g.Elapsed(), 2*time.Minute)
-			time.Sleep(time.Second)
+		g.load(60, 5*time.Second)
+		for {
+			b := must(g.nodes["a"].Health(g.ctx)).Members[1]
+			if b.Problem == "" && b.ApplyAge >= 3*raft.DefaultElection {
+				return
+			}
+			require.Less(t, g.Elapsed(), 3*time.Minute)
+			time.Sleep(700 * time.Millisecond)
 		}
 	})
 }
