@@ -14,7 +14,8 @@ import "io"
 //
 // Data that a machine has before the first Start is in no log entry. To replicate it, start
 // the node as the only member, and add the other nodes later. They get the data in a snapshot: see
-// Node.Reconfigure. With Config.DisableSnapshots, call Node.Ready and Node.Snapshot first.
+// Node.Reconfigure. Until the first snapshot, the Storage lacks that data. So call Node.Ready and
+// Node.Snapshot after Start, which is also necessary with Config.DisableSnapshots.
 //
 // So even a short log can lead to a snapshot. If Snapshot writes data but Restore is only a stub,
 // set Config.DisableSnapshots.

@@ -124,7 +124,7 @@ func failedStorage(f RaftFacts) []Problem {
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
 		p.Text = "the files of " + adminapi.Name(f.Status.Node) + " are lost, and its memory may be the last copy"
-		p.Advice = "do not stop it before you have taken a backup from it with parley backup"
+		p.Advice = "do not stop it before you have taken a backup from it, for each group, with parley backup -part NAME FILE"
 	case errors.Is(err, errors.ErrUnsupported), errors.Is(err, context.DeadlineExceeded): // the node itself reports a disk that hangs
 		return nil
 	default:
