@@ -164,7 +164,7 @@ func TestPartitionsThatStopBehindHangingHandlersAreAProblem(t *testing.T) {
 			}
 			time.Sleep(100 * time.Millisecond)
 		}
-		time.Sleep(2 * logEndInterval)
+		time.Sleep(stallAfter + logEndInterval)
 		require.ErrorContains(t, p.Err(), "(3 partitions have stopped)")
 	}, kfake.Ports(19092))
 }
@@ -181,6 +181,23 @@ func TestSlowHandlersOfLargeRecordsAreNoProblem(t *testing.T) {
 			time.Sleep(time.Second)
 			require.NoError(t, p.Err())
 			require.False(t, p.Status().WindowFull)
+		}
+	})
+}
+
+// The partitions pause at their shares, and each settles a record in 8 s.
+func TestSlowKeysOfManyPartitionsAreNoProblem(t *testing.T) {
+	const partitions = 24
+	inCluster(t, partitions, func(t *testing.T, c *cluster) {
+		for id := range int32(partitions) {
+			for first := 0; first < 60; first += 5 {
+				c.produceTo(id, padded(numbered(first, 5, 1), 100<<10)...)
+			}
+		}
+		p := c.start(pubsub.Group{Concurrent: 64}, working(8*time.Second, always))
+		for range 60 {
+			time.Sleep(time.Second)
+			require.NoError(t, p.Err())
 		}
 	})
 }

@@ -74,7 +74,8 @@ func (w *window) isStopped(p *partition, now time.Time) bool {
 	if len(p.fetched) > 0 {
 		return p.isFull()
 	}
-	return len(p.ready) == 0 && p.size() >= w.share(p) && p.unread() < p.logEnd && (p.hasFailedHead() || p.isMostlyWaiting())
+	hangs := now.Sub(p.movedAt) >= stallAfter && p.isMostlyWaiting()
+	return len(p.ready) == 0 && p.size() >= w.share(p) && p.unread() < p.logEnd && (p.hasFailedHead() || hangs)
 }
 
 // stoppedPartitions returns an error that names the first stopped partition and its limit, or nil.
