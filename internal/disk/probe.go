@@ -37,7 +37,6 @@ type Probe struct {
 	last     error
 	slow     bool // the last measurement has taken longer than probeWait
 	closed   bool
-	running  sync.WaitGroup
 }
 
 // Failure is like the function Failure for the method DiskSpace of a storage, which is optional. If
@@ -66,7 +65,7 @@ func (p *Probe) join(storage measurable) (done <-chan struct{}, deadline time.Ti
 	if p.done == nil && !p.closed {
 		p.done, p.deadline = make(chan struct{}), time.Now().Add(probeWait)
 		p.work.Step()
-		p.running.Go(func() { p.measure(storage) })
+		go p.measure(storage)
 	}
 	if p.slow || p.closed {
 		return p.done, time.Time{}
@@ -84,10 +83,20 @@ func (p *Probe) measure(storage measurable) {
 	p.slow = time.Now().After(p.deadline)
 }
 
-// Close waits for the running measurement, and prevents further ones.
+// closeWait is how long Close waits for a measurement that hangs.
+const closeWait = time.Second
+
+// Close prevents further measurements, and waits for the running one unless it hangs.
 func (p *Probe) Close() {
 	p.mu.Lock()
 	p.closed = true
+	done := p.done
 	p.mu.Unlock()
-	p.running.Wait()
+	if done == nil {
+		return
+	}
+	select {
+	case <-done:
+	case <-time.After(closeWait):
+	}
 }

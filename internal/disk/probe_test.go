@@ -45,6 +45,18 @@ func TestProbeDoesNotWaitForADiskThatHangs(t *testing.T) {
 	})
 }
 
+func TestCloseDoesNotWaitLongForADiskThatHangs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var probe disk.Probe
+		results := make(chan error)
+		defer close(results)
+		require.NoError(t, probe.Failure(measuredBy(func() (free, total uint64, err error) { return 0, 0, <-results })))
+		start := time.Now()
+		probe.Close()
+		require.Equal(t, time.Second, time.Since(start))
+	})
+}
+
 func TestProbeWaitsOnceForASlowDiskAndEndsWithClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var probe disk.Probe
