@@ -97,7 +97,11 @@ func (c *cluster) checkReady(h *host) {
 		if err == nil && c.majorityCanSave() {
 			err = p.call(requestTimeout, c.load.write)
 		}
-		if err == nil || p.replica.busy.Load() {
+		if err == nil {
+			return
+		}
+		if p.replica.busy.Load() {
+			c.log.omit("The test has ignored requests that failed on a ready member while its Apply was running.")
 			return
 		}
 	}

@@ -1,6 +1,7 @@
 package servertest_test
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"io"
@@ -97,4 +98,23 @@ func TestAbandonedSampleEndsBeforeTheNextSnapshot(t *testing.T) {
 func TestPanicInASampleIsReported(t *testing.T) {
 	failure := servertest.Failure(t, 1, startWaiting(func(*server.Server) { panic("no encoder") }))
 	require.Contains(t, failure, "the state machine panics: no encoder")
+}
+
+// An unflushedKeySet relies on the node to flush the buffer that bufio.NewWriter reuses.
+type unflushedKeySet struct{ *keySet }
+
+func (s unflushedKeySet) Snapshot() (func(io.Writer) error, error) {
+	write, err := s.keySet.Snapshot()
+	return func(w io.Writer) error { return write(bufio.NewWriter(w)) }, err
+}
+
+func TestSnapshotNeedsNoFlush(t *testing.T) {
+	if !*plantBugs {
+		t.Skip("needs the flag -mutants")
+	}
+	servertest.Run(t, 1, func(config server.Config) (servertest.Node, error) {
+		keys := newKeySet()
+		node, err := startWith(config, unflushedKeySet{keys})
+		return withKeys(node, keys), err
+	})
 }
