@@ -3,6 +3,7 @@ package kafka
 import (
 	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"runtime"
@@ -78,7 +79,7 @@ func TestStoppedPartitionsLeaveMemoryForTheOthers(t *testing.T) {
 			c.produceTo(id, padded(numbered(0, 400, 1), 100<<10)...)
 		}
 		p := c.start(pubsub.Group{Concurrent: 8}, postponing(isZero))
-		time.Sleep(2 * logEndInterval)
+		time.Sleep(stallAfter + 2*logEndInterval)
 		require.ErrorContains(t, p.Err(), "(4 partitions have stopped)")
 		require.Less(t, p.unsettledBytes(), memoryBudget+maxResponseBytes)
 		require.True(t, p.Status().WindowFull)
@@ -185,7 +186,7 @@ func TestSlowHandlersOfLargeRecordsAreNoProblem(t *testing.T) {
 	})
 }
 
-// The partitions pause at their shares, and each settles a record in 8 s.
+// The partitions pause at their shares, and each settles a record in 8 s, or in 16 s with a retry.
 func TestSlowKeysOfManyPartitionsAreNoProblem(t *testing.T) {
 	const partitions = 24
 	inCluster(t, partitions, func(t *testing.T, c *cluster) {
@@ -194,7 +195,14 @@ func TestSlowKeysOfManyPartitionsAreNoProblem(t *testing.T) {
 				c.produceTo(id, padded(numbered(first, 5, 1), 100<<10)...)
 			}
 		}
-		p := c.start(pubsub.Group{Concurrent: 64}, working(8*time.Second, always))
+		var calls atomic.Int64
+		p := c.start(pubsub.Group{Concurrent: 64}, func(ctx context.Context, _ pubsub.Message) error {
+			err := wait.Sleep(ctx, 8*time.Second)
+			if calls.Add(1)%29 == 0 {
+				return errors.New("a rare failure")
+			}
+			return err
+		})
 		for range 60 {
 			time.Sleep(time.Second)
 			require.NoError(t, p.Err())

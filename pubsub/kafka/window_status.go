@@ -74,8 +74,10 @@ func (w *window) isStopped(p *partition, now time.Time) bool {
 	if len(p.fetched) > 0 {
 		return p.isFull()
 	}
-	hangs := now.Sub(p.movedAt) >= stallAfter && p.isMostlyWaiting()
-	return len(p.ready) == 0 && p.size() >= w.share(p) && p.unread() < p.logEnd && (p.hasFailedHead() || hangs)
+	if now.Sub(p.movedAt) < stallAfter { // many slow partitions pause at their shares
+		return false
+	}
+	return len(p.ready) == 0 && p.size() >= w.share(p) && p.unread() < p.logEnd && (p.hasFailedHead() || p.isMostlyWaiting())
 }
 
 // stoppedPartitions returns an error that names the first stopped partition and its limit, or nil.
