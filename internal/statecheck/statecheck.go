@@ -2,10 +2,12 @@
 package statecheck
 
 import (
+	"bufio"
 	"bytes"
 	"io"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 )
 
@@ -15,6 +17,19 @@ type Snapshotter interface {
 	Snapshot() (write func(w io.Writer) error, err error)
 }
 
+var buffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 64<<10) }}
+
+// WriteBuffered gives write a bufio.Writer and flushes it, as a raft.Node does.
+func WriteBuffered(write func(io.Writer) error, w io.Writer) error {
+	buffered := buffers.Get().(*bufio.Writer)
+	defer buffers.Put(buffered)
+	buffered.Reset(w)
+	if err := write(buffered); err != nil {
+		return err
+	}
+	return buffered.Flush()
+}
+
 // State returns a snapshot of m.
 func State(m Snapshotter) ([]byte, error) {
 	write, err := m.Snapshot()
@@ -22,7 +37,7 @@ func State(m Snapshotter) ([]byte, error) {
 		return nil, err
 	}
 	var state bytes.Buffer
-	err = write(&state)
+	err = WriteBuffered(write, &state)
 	return state.Bytes(), err
 }
 
@@ -43,7 +58,7 @@ func StateBefore(m Snapshotter, yields int, apply func()) ([]byte, error) {
 	written := make(chan error, 1)
 	writeOnce := func() {
 		if !claimed.Swap(true) {
-			written <- write(&state)
+			written <- WriteBuffered(write, &state)
 		}
 	}
 	go func() {

@@ -210,7 +210,7 @@ func (r *replica) Snapshot() (func(io.Writer) error, error) {
 		defer r.writing.Store(false)
 		r.awaitResume()
 		var copied bytes.Buffer
-		if err := r.sampler.writeBuffered(write, io.MultiWriter(w, &copied)); err != nil {
+		if err := statecheck.WriteBuffered(write, io.MultiWriter(w, &copied)); err != nil {
 			return err
 		}
 		snapshot := copied.Bytes()

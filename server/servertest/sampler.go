@@ -1,15 +1,14 @@
 package servertest
 
 import (
-	"bufio"
 	"bytes"
 	"errors"
 	"fmt"
 	"io"
 	"runtime/debug"
-	"sync/atomic"
 	"time"
 
+	"github.com/parley-go/parley/internal/statecheck"
 	"github.com/parley-go/parley/raft"
 )
 
@@ -27,8 +26,6 @@ type sampler struct {
 	machine   raft.StateMachine
 	checker   *checker
 	abandoned <-chan struct{} // is closed when such a function has returned; may be nil
-
-	spare atomic.Pointer[bufio.Writer] // saves an allocation for each snapshot; may be nil
 }
 
 // Snapshot implements statecheck.Snapshotter.
@@ -52,7 +49,7 @@ func (s *sampler) writeInTime(write func(io.Writer) error, w io.Writer) error {
 				panicked = fmt.Sprintf("%v\n%s", cause, debug.Stack())
 			}
 		}()
-		err = s.writeBuffered(write, &state)
+		err = statecheck.WriteBuffered(write, &state)
 	}()
 	if !closesWithin(done, maxSampleTime) {
 		s.abandoned = done
@@ -67,20 +64,6 @@ func (s *sampler) writeInTime(write func(io.Writer) error, w io.Writer) error {
 	}
 	_, err = state.WriteTo(w)
 	return err
-}
-
-// writeBuffered gives write a bufio.Writer and flushes it, as a raft.Node does.
-func (s *sampler) writeBuffered(write func(io.Writer) error, w io.Writer) error {
-	buffered := s.spare.Swap(nil)
-	if buffered == nil {
-		buffered = bufio.NewWriterSize(nil, 64<<10)
-	}
-	defer s.spare.Store(buffered)
-	buffered.Reset(w)
-	if err := write(buffered); err != nil {
-		return err
-	}
-	return buffered.Flush()
 }
 
 // awaitAbandoned waits for an abandoned function, because a machine may allow only one open snapshot.
