@@ -7,7 +7,6 @@ import (
 	"io"
 	"runtime"
 	"strings"
-	"sync"
 	"sync/atomic"
 )
 
@@ -17,13 +16,11 @@ type Snapshotter interface {
 	Snapshot() (write func(w io.Writer) error, err error)
 }
 
-var buffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 64<<10) }}
-
-// WriteBuffered gives write a bufio.Writer and flushes it, as a raft.Node does.
+// WriteBuffered gives write a bufio.Writer and flushes it, as a raft.Node does. The buffer is a new
+// one, because a machine may keep it. It is smaller than that of a node, which would cost a tenth more
+// processor time, but bufio.NewWriter and csv.NewWriter still reuse it.
 func WriteBuffered(write func(io.Writer) error, w io.Writer) error {
-	buffered := buffers.Get().(*bufio.Writer)
-	defer buffers.Put(buffered)
-	buffered.Reset(w)
+	buffered := bufio.NewWriter(w)
 	if err := write(buffered); err != nil {
 		return err
 	}
