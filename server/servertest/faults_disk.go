@@ -63,10 +63,20 @@ func (c *cluster) loseDisks(*host) {
 	if members := c.members(); len(members) > 3 {
 		rack = oneOf(c.rand, rack, members[:3])
 	}
-	if c.dataSurvives(rack...) {
+	if c.dataSurvives(rack...) && !c.wouldRestoreBackup(rack) {
 		c.log.notef("the disks of %v are lost, and the nodes restart with empty ones", rack)
 		c.wipe(rack...)
 	}
+}
+
+// wouldRestoreBackup reports whether a first voter has Config.Raft.Backup set, and none would have the
+// data if these hosts lost their disks. The nodes cannot tell that from a restore, so they would go
+// back to the backup.
+func (c *cluster) wouldRestoreBackup(hosts []*host) bool {
+	first := filter(c.members(), func(h *host) bool { return slices.Contains(c.voters, h.name) })
+	hasBackup := func(h *host) bool { return h.backup != nil }
+	keepsData := func(h *host) bool { return !h.newDisk && !slices.Contains(hosts, h) }
+	return slices.ContainsFunc(first, hasBackup) && !slices.ContainsFunc(first, keepsData)
 }
 
 // dataSurvives reports whether another member has the data if these hosts lose their disks.
