@@ -20,7 +20,7 @@ var plantedBugs = []mutant.Bug{
 	{Test: "TestSlotRunsAgainIfItsJobWasInterrupted", Name: "an interrupted job counts as finished", File: "jobs.go", Old: "finished = err == nil || ctx.Err() == nil", New: "finished = true"},
 	{Test: "TestEndOfASlotIsRecordedDespiteAnElection", Name: "the record of a slot does not outlast an election", File: "jobs.go", Old: "WithTimeout(l.ctx, ttl)", New: "WithTimeout(l.ctx, ttl/50)"},
 	{Test: "TestLateRecordDoesNotMoveTheSlotBack", Name: "a late record moves the slot back", File: "state.go", Old: "max(slot, job.slot)", New: "slot"},
-	{Test: "TestOneWrongClockChangesNoSlot", Name: "the clock of the leader is the time of the group", File: "group_time.go", Old: "agreeing == majority", New: "agreeing == 1"},
+	{Test: "TestOneWrongClockChangesNoSlot", Name: "the clock of the leader is the time of the group", File: "group_time.go", Old: "agreeing == majority", New: "agreeing == min(majority, 1)"},
 	{Test: "TestJobContinuesWhenAllClocksAreSetBack", Name: "a slot in the future stays", File: "serve_slots.go", Old: "if !t.limit.IsZero() &&", New: "if t.limit.IsZero() &&"},
 	{Test: "TestSlotIsNotRepeatedAfterAllClocksWereBehind", Name: "a withdrawn slot is forgotten", File: "state.go", Old: "max(f.slot, f.withdrawn)", New: "f.slot"},
 	{Test: "TestNodeThatIsNotReadyGivesUpItsSlot", Name: "a node that is not ready renews its leases", File: "session.go", Old: "s.readiness.await(s.ctx) != nil", New: "s.ctx.Err() != nil"},
