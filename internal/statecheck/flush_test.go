@@ -10,12 +10,12 @@ import (
 	"github.com/parley-go/parley/internal/statecheck"
 )
 
-// An unflushed machine relies on the node to flush the buffer that bufio.NewWriter reuses.
+// An unflushed machine relies on the node to flush the buffer that package bufio reuses.
 type unflushed string
 
 func (m unflushed) Snapshot() (func(io.Writer) error, error) {
 	return func(w io.Writer) error {
-		_, err := bufio.NewWriter(w).WriteString(string(m))
+		_, err := bufio.NewWriterSize(w, 64<<10).WriteString(string(m))
 		return err
 	}, nil
 }

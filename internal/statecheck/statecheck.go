@@ -17,10 +17,9 @@ type Snapshotter interface {
 }
 
 // WriteBuffered gives write a bufio.Writer and flushes it, as a raft.Node does. The buffer is a new
-// one, because a machine may keep it. It is smaller than that of a node, which would cost a tenth more
-// processor time, but bufio.NewWriter and csv.NewWriter still reuse it.
+// one, because a machine may keep it.
 func WriteBuffered(write func(io.Writer) error, w io.Writer) error {
-	buffered := bufio.NewWriter(w)
+	buffered := bufio.NewWriterSize(w, 64<<10)
 	if err := write(buffered); err != nil {
 		return err
 	}
