@@ -116,20 +116,6 @@ func TestHandlerMayReuseItsBufferWithinTheSharesOfThePeers(t *testing.T) {
 	}
 }
 
-// A slowConn pauses after each large read.
-type slowConn struct {
-	net.Conn
-	pause time.Duration
-}
-
-func (c slowConn) Read(b []byte) (int, error) {
-	n, err := c.Conn.Read(b)
-	if n > 32<<10 {
-		time.Sleep(c.pause)
-	}
-	return n, err
-}
-
 func TestSlowClientsLeaveRoomForTheCopiesOfAMember(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const size = 250 << 10
@@ -139,7 +125,7 @@ func TestSlowClientsLeaveRoomForTheCopiesOfAMember(t *testing.T) {
 			config := tcp.Config{MaxMessage: 256 << 10, MaxMemory: 16 << 20, KeepAlive: time.Hour}
 			config.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
 				conn, err := network.dial(ctx, addr)
-				return slowConn{conn, pause}, err
+				return pacedConn{conn, pause}, err
 			}
 			return c.join(name, network.attach(name, config))
 		}
