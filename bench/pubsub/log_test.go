@@ -17,127 +17,151 @@ const (
 	topic       = "orders"
 	group       = "billing"
 	messageSize = 1 << 10
-	handlers    = 64 // of a group
+	keys        = 1000
 )
 
 // A durableLog is one topic on disk.
 type durableLog interface {
 	append(key string, value []byte) error // waits for the acknowledgement
+	appendInOrder(records []pubsub.Record) error
 	replay(messages int) error
-	createGroup() error         // at the oldest message
-	consume(messages int) error // returns when the broker has confirmed the last result
+	createGroup(handlers int) error       // at the oldest message
+	consume(messages, handlers int) error // returns when the broker has confirmed the last result
 	deleteGroup() error
 }
 
-// All logs sync before they acknowledge a message, except for JetStream with its default.
-// Over TCP, all callers share one connection, and the server runs in the same process.
-var durableLogs = []struct {
+// A column is a log under its name in a table. The log and its server are closed when b ends.
+type column struct {
 	name string
 	open func(b *testing.B, overTCP bool) durableLog
-}{
-	{"parley", openParley},
-	{"JetStream-sync-always", func(b *testing.B, overTCP bool) durableLog { return openJetStream(b, overTCP, true) }},
-	{"JetStream-sync-every-2min", func(b *testing.B, overTCP bool) durableLog { return openJetStream(b, overTCP, false) }},
 }
 
-func check(b *testing.B, err error) {
-	if err != nil {
-		b.Helper()
-		b.Fatal(err)
+// runRow measures each column on a new log.
+func runRow(b *testing.B, row string, overTCP bool, columns []column, measure func(*testing.B, durableLog)) {
+	for _, c := range columns {
+		b.Run(row+"/impl="+c.name, func(b *testing.B) { measure(b, c.open(b, overTCP)) })
 	}
 }
 
-// reportRate reports how many messages a benchmark has processed in each second.
-func reportRate(b *testing.B, messages int) {
-	b.ReportMetric(float64(messages)/b.Elapsed().Seconds(), "messages/s")
-	b.ReportMetric(0, "ns/op")
+// runInMemoryAndOverTCP measures two rows.
+func runInMemoryAndOverTCP(b *testing.B, row string, columns []column, measure func(*testing.B, durableLog)) {
+	runRow(b, row+"/via=memory", false, columns, measure)
+	runRow(b, row+"/via=TCP", true, columns, measure)
 }
 
-// runOnLogs reports the rate of f, which returns how many messages it has processed. Each log
-// begins with a backlog. It is filled once for all repetitions, because that can take seconds.
-func runOnLogs(b *testing.B, backlog int, f func(*testing.B, durableLog) (messages int)) {
-	for _, via := range []string{"memory", "TCP"} {
-		b.Run("via="+via, func(b *testing.B) {
-			for _, impl := range durableLogs {
-				log := impl.open(b, via == "TCP")
-				fill(b, log, backlog, 64)
-				b.Run("impl="+impl.name, func(b *testing.B) { reportRate(b, f(b, log)) })
-			}
-		})
+// BenchmarkAppend appends messages of 1 KiB. Each caller waits for its acknowledgement. The Log
+// syncs each message before it acknowledges it. So does JetStream-sync-always.
+// JetStream-sync-every-2min has the default of NATS, with which a power failure can lose
+// acknowledged messages.
+func BenchmarkAppend(b *testing.B) {
+	columns := []column{
+		{"parley", openParley},
+		{"JetStream-sync-always", jetStreamSettings{syncAlways: true}.open},
+		{"JetStream-sync-every-2min/without=a sync", jetStreamSettings{}.open},
+	}
+	for _, callers := range []int{1, 64} {
+		runInMemoryAndOverTCP(b, fmt.Sprint("callers=", callers), columns, measureAppend(callers))
 	}
 }
 
-// fill appends messages with 1,000 different keys.
-func fill(b *testing.B, log durableLog, messages, callers int) {
+func measureAppend(callers int) func(*testing.B, durableLog) {
+	messages := unlessShort(32*callers, 1)
+	return func(b *testing.B, log durableLog) {
+		check(b, appendConcurrently(log, messages, callers)) // creates the topic and its first files
+		var m meter
+		for b.Loop() {
+			m.measure(b, messages, func() error { return appendConcurrently(log, messages, callers) })
+		}
+		m.report(b, "messages/s")
+	}
+}
+
+func appendConcurrently(log durableLog, messages, callers int) error {
 	value := make([]byte, messageSize)
 	var count atomic.Int64
 	var running sync.WaitGroup
-	for range callers {
+	errs := make([]error, callers)
+	for caller := range errs {
 		running.Go(func() {
-			for i := int(count.Add(1)); i <= messages; i = int(count.Add(1)) {
-				if err := log.append(strconv.Itoa(i%1000), value); err != nil {
-					b.Error(err)
-					return
-				}
+			for i := int(count.Add(1)); i <= messages && errs[caller] == nil; i = int(count.Add(1)) {
+				errs[caller] = log.append(strconv.Itoa(i%keys), value)
 			}
 		})
 	}
 	running.Wait()
+	return errors.Join(errs...)
 }
 
-// BenchmarkAppend appends messages of 1 KiB. Each caller waits for its acknowledgement.
-func BenchmarkAppend(b *testing.B) {
-	for _, callers := range []int{1, 64} {
-		b.Run(fmt.Sprint("callers=", callers), func(b *testing.B) {
-			runOnLogs(b, 1, func(b *testing.B, log durableLog) int {
-				fill(b, log, b.N, callers)
-				return b.N
-			})
-		})
+// newBatch returns records with different keys.
+func newBatch(size int) []pubsub.Record {
+	value := make([]byte, messageSize)
+	records := make([]pubsub.Record, size)
+	for i := range records {
+		records[i] = pubsub.Record{Key: strconv.Itoa(i), Value: value}
 	}
+	return records
 }
 
-// runOnBacklog measures a function that reads a whole topic b.N times.
-func runOnBacklog(b *testing.B, read func(b *testing.B, log durableLog, messages int)) {
-	messages := 5000
-	if testing.Short() {
-		messages = 100
+// fill appends a backlog in batches.
+func fill(b *testing.B, log durableLog, messages int) {
+	batch := newBatch(keys)
+	for left := messages; left > 0; left -= keys {
+		check(b, log.appendInOrder(batch[:min(left, keys)]))
 	}
-	b.Run(fmt.Sprint("messages=", messages), func(b *testing.B) {
-		runOnLogs(b, messages, func(b *testing.B, log durableLog) int {
-			read(b, log, messages)
-			return b.N * messages
-		})
-	})
 }
 
 // BenchmarkReplay reads a topic without a group. For JetStream, the time includes creating and
 // deleting the consumer that such a read needs.
 func BenchmarkReplay(b *testing.B) {
-	runOnBacklog(b, func(b *testing.B, log durableLog, messages int) {
+	columns := []column{
+		{"parley", openParley},
+		{"JetStream-sync-always", jetStreamSettings{syncAlways: true}.open},
+		{"JetStream-sync-every-2min", jetStreamSettings{}.open},
+	}
+	messages := unlessShort(5000, 100)
+	runInMemoryAndOverTCP(b, fmt.Sprint("messages=", messages), columns, func(b *testing.B, log durableLog) {
+		fill(b, log, messages)
+		var m meter
 		for b.Loop() {
-			check(b, log.replay(messages))
+			m.measure(b, messages, func() error { return log.replay(messages) })
 		}
+		m.report(b, "messages/s")
 	})
 }
 
-// BenchmarkConsume lets a group handle all messages, with at most 64 unacknowledged. Parley keeps
-// each key in order, and syncs each lease and each result. JetStream writes the state of its
-// consumer in the background, also with sync-always. Its client handles the messages in one
-// goroutine, and waits only for its last acknowledgement. So only Parley waits for the disk.
-func BenchmarkConsume(b *testing.B) { runOnBacklog(b, consumeRepeatedly) }
+// BenchmarkConsume lets a group handle all messages. Parley keeps each key in order, and has at most
+// one unconfirmed message for each handler. In the column JetStream the server has the same limit,
+// and each handler waits until the server confirms its result (DoubleAck). JetStream-fetch-ahead
+// does the same, but its client fetches 500 messages ahead, which is the default. JetStream-Ack has
+// the limit, handles the messages in one goroutine, and waits only for the last confirmation.
+//
+// Only Parley syncs here. It syncs each lease and each result, so one handler, which is its default,
+// waits for the disk once for each message. JetStream writes the state of a consumer in the
+// background, even with sync-always, so its servers have the default settings.
+func BenchmarkConsume(b *testing.B) {
+	columns := []column{
+		{"parley", openParley},
+		{"JetStream", jetStreamSettings{}.open},
+		{"JetStream-fetch-ahead", jetStreamSettings{fetchAhead: true}.open},
+		{"JetStream-Ack/without=confirming each result", jetStreamSettings{confirmOnlyLast: true}.open},
+	}
+	for _, row := range []struct{ messages, handlers int }{{unlessShort(50_000, 100), 64}, {unlessShort(1000, 2), 1}} {
+		name := fmt.Sprintf("messages=%d/handlers=%d", row.messages, row.handlers)
+		runInMemoryAndOverTCP(b, name, columns, measureConsume(row.messages, row.handlers))
+	}
+}
 
-// consumeRepeatedly consumes a topic b.N times, each time with a new group. It leaves creating and
-// deleting the group out of the time.
-func consumeRepeatedly(b *testing.B, log durableLog, messages int) {
-	for b.Loop() {
-		b.StopTimer()
-		check(b, log.createGroup())
-		b.StartTimer()
-		check(b, log.consume(messages))
-		b.StopTimer()
-		check(b, log.deleteGroup())
-		b.StartTimer()
+// measureConsume consumes a backlog repeatedly, each time with a new group.
+func measureConsume(messages, handlers int) func(*testing.B, durableLog) {
+	return func(b *testing.B, log durableLog) {
+		fill(b, log, messages)
+		var m meter
+		for b.Loop() {
+			check(b, log.createGroup(handlers))
+			m.measure(b, messages, func() error { return log.consume(messages, handlers) })
+			check(b, log.deleteGroup())
+		}
+		m.report(b, "messages/s")
 	}
 }
 
@@ -145,6 +169,7 @@ type parleyLog struct{ broker }
 
 type broker interface {
 	pubsub.Broker
+	pubsub.BatchAppender
 	pubsub.Admin
 }
 
@@ -176,6 +201,11 @@ func (l parleyLog) append(key string, value []byte) error {
 	return err
 }
 
+func (l parleyLog) appendInOrder(records []pubsub.Record) error {
+	_, err := l.AppendBatch(context.Background(), topic, records)
+	return err
+}
+
 func (l parleyLog) replay(messages int) error {
 	for _, err := range l.Read(context.Background(), topic, pubsub.Oldest) {
 		if messages--; err != nil || messages == 0 {
@@ -186,20 +216,18 @@ func (l parleyLog) replay(messages int) error {
 }
 
 // createGroup handles one message and moves back, because only Consume creates a group.
-func (l parleyLog) createGroup() error {
-	if err := l.consumeWith(1, 1); err != nil {
+func (l parleyLog) createGroup(int) error {
+	if err := l.consume(1, 1); err != nil {
 		return err
 	}
 	return l.MoveGroup(context.Background(), topic, group, pubsub.Oldest)
 }
 
-func (l parleyLog) consume(messages int) error { return l.consumeWith(messages, handlers) }
-
-func (l parleyLog) consumeWith(messages, concurrent int) error {
+func (l parleyLog) consume(messages, handlers int) error {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var count atomic.Int64
-	err := l.Consume(ctx, topic, pubsub.Group{Name: group, Concurrent: concurrent}, func(context.Context, pubsub.Message) error {
+	err := l.Consume(ctx, topic, pubsub.Group{Name: group, Concurrent: handlers}, func(context.Context, pubsub.Message) error {
 		if count.Add(1) == int64(messages) {
 			cancel()
 		}

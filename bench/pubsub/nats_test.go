@@ -2,12 +2,18 @@ package pubsub_test
 
 import (
 	"context"
+	"hash/maphash"
+	"strconv"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/nats-io/nats.go"
 	"github.com/nats-io/nats.go/jetstream"
+
+	"github.com/parley-go/parley/pubsub"
 )
 
 // connectNATS starts an embedded server. With DontListen, the connection is a pipe in memory.
@@ -33,24 +39,77 @@ func connectNATS(b *testing.B, options *server.Options) (*server.Server, *nats.C
 	return s, conn
 }
 
+// jetStreamSettings say how a column uses JetStream.
+type jetStreamSettings struct {
+	syncAlways      bool // the server syncs each message before it acknowledges it
+	storeKeys       bool // messages have keys, and each key has one handler
+	fetchAhead      bool // a group may have more unacknowledged messages than handlers
+	confirmOnlyLast bool // a group does not wait for the confirmation of its other results
+}
+
+const (
+	keyHeader  = "Key"
+	partitions = 16 // the default of pubsub/jetstream
+)
+
 // A jetStreamLog uses the client of NATS directly, not through pubsub/jetstream.
 type jetStreamLog struct {
 	jetstream.JetStream
+	jetStreamSettings
+	seed     maphash.Seed
+	subjects []string
 	consumer jetstream.Consumer // of the group
 }
 
-func openJetStream(b *testing.B, overTCP, syncAlways bool) *jetStreamLog {
-	_, conn := connectNATS(b, &server.Options{JetStream: true, StoreDir: b.TempDir(), SyncAlways: syncAlways, DontListen: !overTCP})
+func (s jetStreamSettings) open(b *testing.B, overTCP bool) durableLog {
+	_, conn := connectNATS(b, &server.Options{JetStream: true, StoreDir: b.TempDir(), SyncAlways: s.syncAlways, DontListen: !overTCP})
 	js, err := jetstream.New(conn, jetstream.WithDefaultTimeout(time.Minute))
 	check(b, err)
-	_, err = js.CreateStream(b.Context(), jetstream.StreamConfig{Name: topic})
+	l := &jetStreamLog{JetStream: js, jetStreamSettings: s, seed: maphash.MakeSeed()}
+	config := jetstream.StreamConfig{Name: topic}
+	if s.storeKeys {
+		config.Subjects = []string{topic + ".>"}
+		for i := range partitions {
+			l.subjects = append(l.subjects, topic+"."+strconv.Itoa(i))
+		}
+	}
+	_, err = js.CreateStream(b.Context(), config)
 	check(b, err)
-	return &jetStreamLog{JetStream: js}
+	return l
 }
 
-func (l *jetStreamLog) append(_ string, value []byte) error {
-	_, err := l.Publish(context.Background(), topic, value)
+// indexOf maps a key to one of count subjects or handlers.
+func (l *jetStreamLog) indexOf(key string, count int) uint64 {
+	return maphash.String(l.seed, key) % uint64(count)
+}
+
+func (l *jetStreamLog) newMsg(key string, value []byte) *nats.Msg {
+	if !l.storeKeys {
+		return &nats.Msg{Subject: topic, Data: value}
+	}
+	return &nats.Msg{Subject: l.subjects[l.indexOf(key, partitions)], Header: nats.Header{keyHeader: {key}}, Data: value}
+}
+
+func (l *jetStreamLog) append(key string, value []byte) error {
+	_, err := l.PublishMsg(context.Background(), l.newMsg(key, value))
 	return err
+}
+
+func (l *jetStreamLog) appendInOrder(records []pubsub.Record) (err error) {
+	futures := make([]jetstream.PubAckFuture, len(records))
+	for i, r := range records {
+		if futures[i], err = l.PublishMsgAsync(l.newMsg(r.Key, r.Value)); err != nil {
+			return err
+		}
+	}
+	for _, future := range futures {
+		select {
+		case <-future.Ok():
+		case err := <-future.Err():
+			return err
+		}
+	}
+	return nil
 }
 
 // replay uses the settings of an ordered consumer.
@@ -66,13 +125,73 @@ func (l *jetStreamLog) replay(messages int) error {
 	return l.DeleteConsumer(ctx, topic, "replay")
 }
 
-func (l *jetStreamLog) createGroup() (err error) {
-	l.consumer, err = l.CreateConsumer(context.Background(), topic, jetstream.ConsumerConfig{Durable: group, MaxAckPending: handlers})
+func (l *jetStreamLog) createGroup(handlers int) (err error) {
+	config := jetstream.ConsumerConfig{Durable: group}
+	if !l.fetchAhead {
+		config.MaxAckPending = handlers
+	}
+	l.consumer, err = l.CreateConsumer(context.Background(), topic, config)
 	return err
 }
 
-// consume waits for the server's confirmation only of the last acknowledgement.
-func (l *jetStreamLog) consume(messages int) error {
+func (l *jetStreamLog) consume(messages, handlers int) error {
+	if l.confirmOnlyLast {
+		return l.consumeAndConfirmLast(messages)
+	}
+	return l.consumeAndConfirmEach(messages, handlers)
+}
+
+func (l *jetStreamLog) consumeAndConfirmEach(messages, handlers int) error {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	queues := l.newQueues(handlers)
+	subscription, err := l.consumer.Consume(func(m jetstream.Msg) {
+		queues[l.indexOf(m.Headers().Get(keyHeader), len(queues))] <- m
+	})
+	if err != nil {
+		return err
+	}
+	result := make(chan error, handlers+1)
+	var confirmed atomic.Int64
+	var running sync.WaitGroup
+	for i := range handlers {
+		running.Go(func() {
+			for m := range queues[i%len(queues)] {
+				if err := m.DoubleAck(ctx); err != nil || confirmed.Add(1) == int64(messages) {
+					result <- err
+					return
+				}
+			}
+		})
+	}
+	select {
+	case err = <-result:
+	case <-ctx.Done():
+		err = ctx.Err()
+	}
+	closed := subscription.Closed()
+	subscription.Stop()
+	<-closed
+	for _, queue := range queues {
+		close(queue)
+	}
+	running.Wait()
+	return err
+}
+
+// newQueues returns a queue for each handler if messages have keys, and otherwise one for all.
+func (l *jetStreamLog) newQueues(handlers int) []chan jetstream.Msg {
+	queues := make([]chan jetstream.Msg, 1)
+	if l.storeKeys {
+		queues = make([]chan jetstream.Msg, handlers)
+	}
+	for i := range queues {
+		queues[i] = make(chan jetstream.Msg, server.JsDefaultMaxAckPending)
+	}
+	return queues
+}
+
+func (l *jetStreamLog) consumeAndConfirmLast(messages int) error {
 	return receive(l.consumer, messages, func(m jetstream.Msg) error {
 		messages--
 		if messages == 0 {

@@ -6,9 +6,7 @@
 // over loopback.
 //
 // Stored messages have 1 KiB and, for Parley, 1,000 keys. They are in files on the local disk, and
-// readers find them in the page cache. The Log syncs each message before it acknowledges it. So does
-// JetStream-sync-always. JetStream-sync-every-2min has the default of NATS, with which a power
-// failure can lose acknowledged messages.
+// readers find them in the page cache.
 //
 // Handlers do nothing. The time of a group runs from the start of its consumer until the broker has
 // confirmed the last result. It leaves out creating and deleting the group.
@@ -46,42 +44,53 @@ type implementation struct {
 
 var implementations = []implementation{
 	{"parley", startParley},
-	{"channels", startChannels},
+	{"channels/without=subjects", startChannels},
 	{"cskr", startCskr},
 	{"EventBus", startEventBus},
 	{"watermill", startWatermill},
 	{"NATS", startNATS},
 }
 
-// BenchmarkDeliver publishes from one goroutine until every subscriber has handled every
-// message.
+// BenchmarkDeliver publishes a fixed number of messages from one goroutine, and waits until every
+// subscriber has handled them. It repeats that with the same subscribers. Plain channels have no
+// subjects, so every channel receives every message. The publisher of watermill waits for the
+// subscribers after each message, because watermill keeps the order only with that setting.
 func BenchmarkDeliver(b *testing.B) {
-	for _, subscribers := range []int{1, 10, 1000} {
+	for _, row := range []struct{ subscribers, messages int }{{1, 100_000}, {10, 10_000}, {1000, 1000}} {
+		messages := unlessShort(row.messages, 1)
 		for _, impl := range implementations {
-			b.Run(fmt.Sprintf("subscribers=%d/impl=%s", subscribers, impl.name), func(b *testing.B) {
-				var busy sync.WaitGroup
-				busy.Add(subscribers)
-				handlers := make([]func(int), subscribers)
-				for i := range handlers {
-					remaining := b.N
-					handlers[i] = func(int) {
-						if remaining--; remaining == 0 {
-							busy.Done()
-						}
-					}
-				}
-				publish, stop := impl.start(b, handlers)
-				b.ResetTimer()
-				for i := range b.N {
-					publish(i)
-				}
-				busy.Wait()
-				b.StopTimer()
-				b.ReportMetric(float64(b.N)*float64(subscribers)/b.Elapsed().Seconds(), "deliveries/s")
-				stop()
-			})
+			name := fmt.Sprintf("subscribers=%d/messages=%d/impl=%s", row.subscribers, messages, impl.name)
+			b.Run(name, func(b *testing.B) { measureDeliver(b, impl, row.subscribers, messages) })
 		}
 	}
+}
+
+func measureDeliver(b *testing.B, impl implementation, subscribers, messages int) {
+	var busy sync.WaitGroup
+	handlers := make([]func(int), subscribers)
+	for i := range handlers {
+		remaining := messages
+		handlers[i] = func(int) {
+			if remaining--; remaining == 0 {
+				remaining = messages
+				busy.Done()
+			}
+		}
+	}
+	publish, stop := impl.start(b, handlers)
+	defer stop()
+	var m meter
+	for b.Loop() {
+		m.measure(b, messages*subscribers, func() error {
+			busy.Add(subscribers)
+			for i := range messages {
+				publish(i)
+			}
+			busy.Wait()
+			return nil
+		})
+	}
+	m.report(b, "deliveries/s")
 }
 
 func startParley(b *testing.B, handlers []func(int)) (publish func(int), stop func()) {
@@ -109,7 +118,6 @@ func startParley(b *testing.B, handlers []func(int)) (publish func(int), stop fu
 	return publish, func() { bus.Close(); loops.Wait() }
 }
 
-// startChannels has no subjects: every channel receives every message.
 func startChannels(_ *testing.B, handlers []func(int)) (publish func(int), stop func()) {
 	channels := make([]chan int, len(handlers))
 	var loops sync.WaitGroup
@@ -161,7 +169,7 @@ func startEventBus(b *testing.B, handlers []func(int)) (publish func(int), stop 
 }
 
 func startWatermill(b *testing.B, handlers []func(int)) (publish func(int), stop func()) {
-	bus := gochannel.NewGoChannel(gochannel.Config{OutputChannelBuffer: buffer}, nil)
+	bus := gochannel.NewGoChannel(gochannel.Config{OutputChannelBuffer: buffer, BlockPublishUntilSubscriberAck: true}, nil)
 	var loops sync.WaitGroup
 	for _, handle := range handlers {
 		messages, err := bus.Subscribe(context.Background(), subject)
@@ -212,7 +220,7 @@ func startNATS(b *testing.B, handlers []func(int)) (publish func(int), stop func
 // wildcards. The bus remembers the subscriptions of one subject, but not those of
 // 100,000. NATS does less here: its server only counts the matching subscriptions.
 func BenchmarkMatch(b *testing.B) {
-	const subscriptions = 100_000
+	subscriptions := unlessShort(100_000, 1000)
 	bus, err := pubsub.NewBus[int](pubsub.BusConfig{})
 	if err != nil {
 		b.Fatal(err)
