@@ -4,6 +4,13 @@
 // database file. Three server processes and the clients share one machine, and use no TLS. The servers
 // sync their logs, and all reads are linearizable.
 //
+// Three more columns show the limit of the machine. The first two need redis-server to be installed:
+//
+//   - redis is redis-server with appendfsync always, as a primary that has all clients, and two
+//     replicas. It acknowledges a write before a replica has it, and its primary answers reads alone.
+//   - redis-wait also sends WAIT 1 with each write. No replica takes over if the primary fails.
+//   - answer is a server in Go that reads each command, and answers with a constant.
+//
 // The clients are spread over the servers, and each sends one command at a time. They use 10,000 keys
 // in turn, with values of 16 bytes. The servers begin empty for Put, and with all keys for Get. A run
 // lasts a second and a half.
@@ -11,6 +18,7 @@ package kv
 
 import (
 	"fmt"
+	"os/exec"
 	"strings"
 	"testing"
 	"time"
@@ -27,9 +35,24 @@ const (
 
 func TestMain(m *testing.M) { servers.Main(m) }
 
-func BenchmarkPut(b *testing.B) { benchmark(b, 0, put) }
+func BenchmarkPut(b *testing.B) {
+	benchmark(b, 0, put, []implementation{
+		{name: "parley", start: startParley},
+		{name: "etcd", start: servers.StartEtcd},
+		{name: "redis-wait/without=failover", start: servers.StartRedisWithWait, needs: servers.RedisProgram},
+		{name: "redis/without=a confirmed copy", start: servers.StartRedis, needs: servers.RedisProgram},
+		{name: "answer/without=storage", start: servers.StartAnswering},
+	})
+}
 
-func BenchmarkGet(b *testing.B) { benchmark(b, keys, get) }
+func BenchmarkGet(b *testing.B) {
+	benchmark(b, keys, get, []implementation{
+		{name: "parley", start: startParley},
+		{name: "etcd", start: servers.StartEtcd},
+		{name: "redis/without=a quorum", start: servers.StartRedis, needs: servers.RedisProgram},
+		{name: "answer/without=storage", start: servers.StartAnswering},
+	})
+}
 
 func put(c servers.Connection, n int) error { return c.Put(key(n), strings.Repeat("v", valueSize)) }
 
@@ -37,20 +60,35 @@ func get(c servers.Connection, n int) error { return c.Get(key(n)) }
 
 func key(n int) string { return fmt.Sprint("key ", n%keys) }
 
-// benchmark measures a command on servers that begin with firstKeys keys.
-func benchmark(b *testing.B, firstKeys int, command servers.Command) {
-	startParley := func(b *testing.B, dir string, count int) servers.Cluster {
-		return servers.StartKV(b, servers.BuildKV(b), dir, count, "-mode", "cp")
+// An implementation is a column of a table.
+type implementation struct {
+	name  string
+	start func(b *testing.B, dir string, count int) servers.Cluster
+	needs string // a program that must be installed, or nothing
+}
+
+func skipUnlessInstalled(b *testing.B, program string) {
+	if _, err := exec.LookPath(program); program != "" && err != nil {
+		b.Skip(err)
 	}
-	for _, impl := range []struct {
-		name  string
-		start func(b *testing.B, dir string, count int) servers.Cluster
-	}{{"parley", startParley}, {"etcd", servers.StartEtcd}} {
-		c := impl.start(b, b.TempDir(), size)
-		c.Send(b, firstKeys, put)
+}
+
+func startParley(b *testing.B, dir string, count int) servers.Cluster {
+	return servers.StartKV(b, servers.BuildKV(b), dir, count, "-mode", "cp")
+}
+
+// benchmark measures a command on servers that begin with firstKeys keys.
+func benchmark(b *testing.B, firstKeys int, command servers.Command, impls []implementation) {
+	for _, impl := range impls {
+		var c servers.Cluster // starts in the first case that -bench selects
 		for _, clients := range []int{1, 64} {
-			b.Run(fmt.Sprintf("clients=%d/impl=%s", clients, impl.name), func(b *testing.B) {
-				c.Run(b, clients, runTime, command).Report(b)
+			b.Run(fmt.Sprintf("clients=%d/impl=%s", clients, impl.name), func(run *testing.B) {
+				skipUnlessInstalled(run, impl.needs)
+				if c.Size() == 0 {
+					c = impl.start(b, b.TempDir(), size)
+					c.Send(run, firstKeys, put)
+				}
+				c.Run(run, clients, runTime, command).Report(run)
 			})
 		}
 		c.Stop()

@@ -39,8 +39,8 @@ type cluster struct {
 	cachesFull bool
 }
 
-// forEachCluster calls run with three servers, for each number of keys and each column.
-func forEachCluster(b *testing.B, run func(c *cluster)) {
+// forEachSize calls run for each number of keys, with a cluster of three servers for each column.
+func forEachSize(b *testing.B, run func(clusters []*cluster)) {
 	counts := "10000,1000000"
 	if testing.Short() {
 		counts = "10000"
@@ -53,10 +53,31 @@ func forEachCluster(b *testing.B, run func(c *cluster)) {
 		keys, err := strconv.Atoi(strings.TrimSpace(count))
 		require.NoError(b, err, "BENCH_QUORUM_KEYS")
 		require.Positive(b, keys, "BENCH_QUORUM_KEYS")
-		for _, impl := range impls {
-			c := &cluster{b: b, impl: impl, keys: keys, size: 3}
-			run(c)
-			c.stop()
+		withClusters(cluster{b: b, keys: keys, size: 3}, impls, run)
+	}
+}
+
+// withClusters calls run with a copy of a cluster for each column, and then stops them.
+func withClusters(pattern cluster, impls []string, run func(clusters []*cluster)) {
+	var clusters []*cluster
+	for _, impl := range impls {
+		c := pattern
+		c.impl = impl
+		clusters = append(clusters, &c)
+		defer c.stop()
+	}
+	run(clusters)
+}
+
+// alternate makes all runs of a row, in which the clusters take turns. They keep running in between,
+// because a start takes long, and would finish the work that the last run has left.
+func alternate(clusters []*cluster, row string, run func(b *testing.B, c *cluster)) {
+	parent := clusters[0].b
+	runs, err := strconv.Atoi(cmp.Or(os.Getenv("BENCH_RUNS"), "1"))
+	require.NoError(parent, err, "BENCH_RUNS")
+	for range runs {
+		for _, c := range clusters {
+			parent.Run(row+"/impl="+c.impl, func(b *testing.B) { run(b, c) })
 		}
 	}
 }
@@ -64,10 +85,10 @@ func forEachCluster(b *testing.B, run func(c *cluster)) {
 // forEachLargeCluster runs a benchmark for each cluster with more than fewKeys.
 func forEachLargeCluster(b *testing.B, run func(b *testing.B, c *cluster)) {
 	found := false
-	forEachCluster(b, func(c *cluster) {
-		if c.isLarge() {
+	forEachSize(b, func(clusters []*cluster) {
+		if clusters[0].isLarge() {
 			found = true
-			b.Run(fmt.Sprintf("keys=%d/impl=%s", c.keys, c.impl), func(b *testing.B) { run(b, c) })
+			alternate(clusters, fmt.Sprint("keys=", clusters[0].keys), run)
 		}
 	})
 	if !found {

@@ -7,7 +7,8 @@
 //
 // In Put and Get, a run lasts one second with one client, and two seconds with 64 clients. With a
 // million keys, the clients first read for ten seconds while the servers fill their caches, and a run
-// with 64 clients lasts 15 seconds in Put and 4 seconds in Get.
+// with 64 clients lasts 10 seconds in Put and 4 seconds in Get. The servers of the other column are
+// idle during a run. The processor time includes what servers do after a run until they are idle.
 //
 // These variables of the environment change what is measured:
 //
@@ -38,34 +39,38 @@ func value() string {
 	return base64.StdEncoding.EncodeToString(random[:75])
 }
 
-// BenchmarkPut overwrites keys. The runs of a row follow each other on the same servers, so with a
-// million keys Pebble writes and merges tables during them. The rows with runs=all give the costs of
-// these runs together, and then the highest resident memory of a server, with its mapped files.
+// BenchmarkPut overwrites keys. All runs of a column use the same servers, so with a million keys
+// Pebble writes and merges tables during some of them. Therefore the rows with runs=all give the costs
+// of the runs together. The memory is the highest resident one of a server, with its mapped files.
 func BenchmarkPut(b *testing.B) {
-	forEachCluster(b, func(c *cluster) {
-		var results []servers.Result // with 64 clients
+	forEachSize(b, func(clusters []*cluster) {
+		keys := clusters[0].keys
+		results := map[*cluster][]servers.Result{} // with 64 clients
 		for _, clients := range []int{1, 64} {
-			results = nil
-			b.Run(fmt.Sprintf("keys=%d/clients=%d/impl=%s", c.keys, clients, c.impl), func(b *testing.B) {
-				result := c.withFullCaches().Run(b, clients, c.runTime(clients, 15*time.Second), c.put)
+			clear(results)
+			alternate(clusters, fmt.Sprintf("keys=%d/clients=%d", keys, clients), func(b *testing.B, c *cluster) {
+				result := c.withFullCaches().Run(b, clients, c.runTime(clients, 10*time.Second), c.put)
 				result.Report(b)
-				results = append(results, result)
+				results[c] = append(results[c], result)
 			})
 		}
-		if c.isLarge() && results != nil {
-			b.Run(fmt.Sprintf("keys=%d/clients=64/runs=all/impl=%s", c.keys, c.impl), func(b *testing.B) {
-				servers.ReportCosts(b, results)
-				b.ReportMetric(c.running().PeakBytes(b)/(1<<20), "MiB/server")
-			})
+		for _, c := range clusters {
+			if c.isLarge() && results[c] != nil {
+				b.Run(fmt.Sprintf("keys=%d/clients=64/runs=all/impl=%s", keys, c.impl), func(b *testing.B) {
+					servers.ReportCosts(b, results[c])
+					b.ReportMetric(c.running().PeakBytes(b)/(1<<20), "MiB/server")
+				})
+			}
 		}
 	})
 }
 
 // BenchmarkGet reads keys. With a million keys, the servers have the files that Put has left.
 func BenchmarkGet(b *testing.B) {
-	forEachCluster(b, func(c *cluster) {
+	forEachSize(b, func(clusters []*cluster) {
 		for _, clients := range []int{1, 64} {
-			b.Run(fmt.Sprintf("keys=%d/clients=%d/impl=%s", c.keys, clients, c.impl), func(b *testing.B) {
+			row := fmt.Sprintf("keys=%d/clients=%d", clusters[0].keys, clients)
+			alternate(clusters, row, func(b *testing.B, c *cluster) {
 				c.withFullCaches().Run(b, clients, c.runTime(clients, 4*time.Second), c.get).Report(b)
 			})
 		}
@@ -88,16 +93,14 @@ func (c *cluster) runTime(clients int, long time.Duration) time.Duration {
 // All servers share the processors of one machine, so the table does not show the rate of six machines.
 func BenchmarkNodes(b *testing.B) {
 	for _, size := range []int{3, 6} {
-		for _, impl := range []string{parley, etcd} {
-			c := &cluster{b: b, impl: impl, keys: fewKeys, size: size}
-			b.Run(fmt.Sprintf("nodes=%d/impl=%s", size, impl), func(b *testing.B) {
+		withClusters(cluster{b: b, keys: fewKeys, size: size}, []string{parley, etcd}, func(clusters []*cluster) {
+			alternate(clusters, fmt.Sprint("nodes=", size), func(b *testing.B, c *cluster) {
 				cpu := c.running().Run(b, 64, 2*time.Second, c.put).CPUMicroseconds()
 				servers.OmitClientFigures(b)
 				b.ReportMetric(cpu, "cpu-µs/op")
 				b.ReportMetric(cpu/float64(size), "cpu-µs/op/server")
 			})
-			c.stop()
-		}
+		})
 	}
 }
 
@@ -127,9 +130,9 @@ func BenchmarkStart(b *testing.B) {
 	forEachLargeCluster(b, func(b *testing.B, c *cluster) {
 		var total time.Duration
 		for b.Loop() {
-			c.stop()
 			c.running()
 			total += c.startTime
+			c.stop() // or they would fill their caches during the start of the other column
 		}
 		servers.OmitClientFigures(b)
 		b.ReportMetric(total.Seconds()/float64(b.N), "s")

@@ -44,6 +44,7 @@ func BenchmarkScan(b *testing.B) {
 			b.Skip("only for kv")
 		}
 		conn, cursor, listed := c.running().Connect(b, 0).(redis.Conn), "0", 0
+		before := c.running().ProcessorTime(b)
 		for b.Loop() {
 			reply, err := redis.Values(conn.Do("SCAN", cursor, "COUNT", 1000))
 			require.NoError(b, err)
@@ -54,6 +55,8 @@ func BenchmarkScan(b *testing.B) {
 		}
 		servers.OmitClientFigures(b)
 		b.ReportMetric(float64(listed)/b.Elapsed().Seconds(), "keys/s")
+		used := c.running().ProcessorTime(b) - before
+		b.ReportMetric(used.Seconds()*1e6/float64(listed), "cpu-µs/op")
 	})
 }
 

@@ -1,4 +1,4 @@
-// Package servers runs processes of examples/kv or of etcd, and measures them.
+// Package servers runs processes of examples/kv or of its peers, and measures them.
 package servers
 
 import (
@@ -14,6 +14,8 @@ import (
 	"github.com/prometheus/procfs"
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/parley-go/parley/bench/internal/processor"
 )
 
 // A Connection sends the commands of one client, one after the other.
@@ -60,6 +62,25 @@ func (c Cluster) cpuTime(b *testing.B) float64 {
 		stat, err := p.Stat()
 		return stat.CPUTime(), err
 	})
+}
+
+// ProcessorTime returns the processor time that the servers and this process have used so far.
+func (c Cluster) ProcessorTime(b *testing.B) time.Duration {
+	return processor.Time(b) + time.Duration(c.cpuTime(b)*float64(time.Second))
+}
+
+// awaitIdle waits until the servers have finished what a run has left to do, so that they do not disturb
+// the run of another cluster. It gives up after ten seconds.
+func (c Cluster) awaitIdle(b *testing.B) {
+	const period, idleShare = 200 * time.Millisecond, 0.1
+	for range 10 * time.Second / period {
+		before := c.cpuTime(b)
+		time.Sleep(period)
+		if c.cpuTime(b)-before <= idleShare*period.Seconds() {
+			return
+		}
+	}
+	b.Log("the servers did not become idle")
 }
 
 // writtenBytes returns how much a server has written to the disk, on average.

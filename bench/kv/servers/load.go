@@ -8,30 +8,35 @@ import (
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/sync/errgroup"
+
+	"github.com/parley-go/parley/bench/internal/processor"
 )
 
 // A Result has the figures of a run.
 type Result struct {
 	latencies  []time.Duration // sorted
 	elapsed    time.Duration
-	cpuSeconds float64 // of all servers
-	diskBytes  float64 // that a server has written, on average
+	cpuSeconds float64       // of all servers
+	diskBytes  float64       // that a server has written, on average
+	clientTime time.Duration // the processor time of the clients
 }
 
 // CPUMicroseconds returns the processor time that all servers together need for a command.
 func (r Result) CPUMicroseconds() float64 { return r.cpuSeconds * 1e6 / float64(len(r.latencies)) }
 
-// Report reports the rate, the latency and the processor time.
+// Report reports the rate, the latency, and the processor time with and without the clients.
 func (r Result) Report(b *testing.B) {
 	n := len(r.latencies)
 	OmitClientFigures(b)
 	b.ReportMetric(float64(n)/r.elapsed.Seconds(), "op/s")
 	b.ReportMetric(float64(r.latencies[n/2].Microseconds()), "p50-µs")
 	b.ReportMetric(float64(r.latencies[n*99/100].Microseconds()), "p99-µs")
-	b.ReportMetric(r.CPUMicroseconds(), "cpu-µs/op")
+	b.ReportMetric(r.CPUMicroseconds(), "server-µs/op")
+	b.ReportMetric(r.CPUMicroseconds()+r.clientTime.Seconds()*1e6/float64(n), "cpu-µs/op")
 }
 
-// ReportCosts reports the processor time and the bytes on disk of a command, over several runs.
+// ReportCosts reports the processor time of the servers and the bytes on disk of a command, over
+// several runs.
 func ReportCosts(b *testing.B, results []Result) {
 	var commands, cpuSeconds, diskBytes float64
 	for _, r := range results {
@@ -40,12 +45,13 @@ func ReportCosts(b *testing.B, results []Result) {
 		diskBytes += r.diskBytes
 	}
 	OmitClientFigures(b)
-	b.ReportMetric(cpuSeconds*1e6/commands, "cpu-µs/op")
+	b.ReportMetric(cpuSeconds*1e6/commands, "server-µs/op")
 	b.ReportMetric(diskBytes/commands, "disk-bytes/op/server")
 }
 
 // Run lets the clients send commands for a period, and repeats that until -benchtime has passed.
-// With -short, a period lasts a tenth of a second.
+// The costs include what the servers do until they are idle again. With -short, a period lasts a tenth
+// of a second, and Run does not wait.
 func (c Cluster) Run(b *testing.B, clients int, period time.Duration, command Command) Result {
 	if testing.Short() {
 		period = 100 * time.Millisecond
@@ -53,12 +59,17 @@ func (c Cluster) Run(b *testing.B, clients int, period time.Duration, command Co
 	connections := c.connectClients(b, clients)
 	var latencies []time.Duration
 	cpuBefore, diskBefore := c.cpuTime(b), c.writtenBytes(b)
+	clientBefore := processor.Time(b)
 	for b.Loop() {
 		latencies = append(latencies, send(b, connections, during(period), command)...)
 	}
+	clientTime := processor.Time(b) - clientBefore
+	if !testing.Short() {
+		c.awaitIdle(b)
+	}
 	cpu, disk := c.cpuTime(b)-cpuBefore, c.writtenBytes(b)-diskBefore
 	slices.Sort(latencies)
-	return Result{latencies: latencies, elapsed: b.Elapsed(), cpuSeconds: cpu, diskBytes: disk}
+	return Result{latencies: latencies, elapsed: b.Elapsed(), cpuSeconds: cpu, diskBytes: disk, clientTime: clientTime}
 }
 
 // manyClients is the number of clients that prepare the servers for a run.
@@ -69,10 +80,11 @@ func (c Cluster) Send(b *testing.B, count int, command Command) {
 	send(b, c.connectClients(b, manyClients), func(n int) bool { return n < count }, command)
 }
 
-// SendFor is like Send, but ends after a period.
+// SendFor is like Send, but ends after a period, and then waits until the servers are idle.
 func (c Cluster) SendFor(b *testing.B, period time.Duration, command Command) {
 	connections := c.connectClients(b, manyClients)
 	send(b, connections, during(period), command)
+	c.awaitIdle(b)
 }
 
 // during returns a condition for send that holds for a period from now, and for the first command.

@@ -23,7 +23,7 @@ import (
 var builtKV string
 
 // BuildKV builds examples/kv for a benchmark in a folder of bench, and returns its path. The
-// program is beside the test binary, so that go test removes it.
+// program is beside the test binary, so that both are removed together.
 func BuildKV(b *testing.B) string {
 	if builtKV != "" {
 		return builtKV
@@ -47,12 +47,7 @@ func StartKV(b *testing.B, program, dir string, count int, flags ...string) Clus
 	for i := range count {
 		peers = append(peers, fmt.Sprintf("%d=%s", i, addresses[i]))
 	}
-	c := Cluster{Connect: func(b *testing.B, server int) Connection {
-		conn, err := redis.Dial("tcp", addresses[count+server])
-		require.NoError(b, err)
-		b.Cleanup(func() { _ = conn.Close() })
-		return redisConnection{conn}
-	}}
+	c := Cluster{Connect: func(b *testing.B, server int) Connection { return dialRedis(b, addresses[count+server]) }}
 	for i := range count {
 		c.processes = append(c.processes, start(b, exec.Command(program, append([]string{
 			"serve", "-with-stdin", "-insecure",
@@ -67,20 +62,32 @@ func StartKV(b *testing.B, program, dir string, count int, flags ...string) Clus
 	return c
 }
 
+func dialRedis(b *testing.B, address string) redisConnection {
+	conn, err := redis.Dial("tcp", address)
+	require.NoError(b, err)
+	b.Cleanup(func() { _ = conn.Close() })
+	return redisConnection{conn}
+}
+
 // etcdVariable tells a process of this test program to run one etcd server. Its value has
 // the name, the folder, the addresses for clients and peers, and the whole cluster.
 const etcdVariable = "BENCH_ETCD_SERVER"
 
-// Main is the TestMain of a benchmark that starts etcd.
+// Main is the TestMain of a benchmark that starts etcd or the servers that only answer.
 func Main(m *testing.M) {
-	if arguments := os.Getenv(etcdVariable); arguments != "" {
-		if err := runEtcd(strings.Split(arguments, " ")); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
-		return
+	var err error
+	switch etcd, answer := os.Getenv(etcdVariable), os.Getenv(answerVariable); {
+	case etcd != "":
+		err = runEtcd(strings.Split(etcd, " "))
+	case answer != "":
+		err = runAnswering(answer)
+	default:
+		m.Run()
 	}
-	m.Run()
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
+	}
 }
 
 // StartEtcd runs count servers of etcd with their data in the folders 0, 1, ... of dir.
