@@ -5,7 +5,6 @@ import (
 	"html"
 	"math"
 	"slices"
-	"strconv"
 	"strings"
 )
 
@@ -30,26 +29,25 @@ var headlines = []headline{
 	{"lb: round robin", "gRPC", "lb", "RoundRobin", "backends=10 | time"},
 }
 
-// lead returns the last column of the row, or 0 if the sections do not have it.
-func (h headline) lead(sections map[string]string) float64 {
+// lead returns the last column of the row, or nothing if the sections do not have it.
+func (h headline) lead(sections map[string]string) string {
 	_, table, _ := strings.Cut(sections[h.section], "### "+h.table+"\n")
 	table, _, _ = strings.Cut(table, "###")
 	_, row, _ := strings.Cut(table, "\n| "+h.row+" |")
 	row, _, _ = strings.Cut(row, "\n")
-	row = strings.TrimSuffix(row, "× |")
-	lead, _ := strconv.ParseFloat(row[strings.LastIndex(row, " ")+1:], 64)
-	return lead
+	row = strings.TrimSuffix(row, "|")
+	return strings.TrimSpace(row[strings.LastIndex(row, "|")+1:])
 }
 
 func measuredHeadlines(sections map[string]string) []headline {
-	return slices.DeleteFunc(slices.Clone(headlines), func(h headline) bool { return h.lead(sections) == 0 })
+	return slices.DeleteFunc(slices.Clone(headlines), func(h headline) bool { return h.lead(sections) == "" })
 }
 
 func headlineTable(sections map[string]string) string {
 	var b strings.Builder
 	b.WriteString("| | against the best of | lead |\n|---|---|---:|\n")
 	for _, h := range measuredHeadlines(sections) {
-		fmt.Fprintf(&b, "| [%s](#%s) | %s | %g× |\n", h.label, h.section, h.peer, h.lead(sections))
+		fmt.Fprintf(&b, "| [%s](#%s) | %s | %s |\n", h.label, h.section, h.peer, h.lead(sections))
 	}
 	return b.String()
 }
@@ -59,7 +57,7 @@ const chartFile = "headlines.svg"
 // headlineChart returns an SVG image with a bar for each headline. The bars begin at 1 on a
 // logarithmic axis, so that half and twice the speed have the same length.
 func headlineChart(sections map[string]string) string {
-	const width, rowHeight, labelEnd, xOfOne, perDoubling = 720, 22, 290, 420, 60
+	const width, rowHeight, labelEnd, xOfOne, perDoubling = 880, 22, 380, 510, 60
 	x := func(lead float64) float64 { return xOfOne + perDoubling*math.Log2(min(max(lead, 0.25), 16)) }
 	rows := measuredHeadlines(sections)
 	bottom := rowHeight*len(rows) + 8
@@ -70,13 +68,17 @@ func headlineChart(sections map[string]string) string {
 		fmt.Fprintf(&b, `<path d="M%.0f 4V%d" stroke="#ddd"/><text x="%.0f" y="%d" text-anchor="middle" fill="#555">%g×</text>`+"\n", x(tick), bottom, x(tick), bottom+15, tick)
 	}
 	for i, h := range rows {
-		lead, y, color := h.lead(sections), rowHeight*i+15, "#2a6fb0"
-		if lead < 1 {
+		lead, isTie := readLead(h.lead(sections))
+		y, color := rowHeight*i+15, "#2a6fb0"
+		switch {
+		case isTie:
+			color = "#999"
+		case lead < 1:
 			color = "#d9822b"
 		}
 		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, labelEnd, y+5, html.EscapeString(h.label))
 		fmt.Fprintf(&b, `<path d="M%d %dH%.0f" stroke="%s" stroke-width="14"/>`, xOfOne, y, x(lead), color)
-		fmt.Fprintf(&b, `<text x="%.0f" y="%d">%g×</text>`+"\n", max(x(lead), xOfOne)+6, y+5, lead)
+		fmt.Fprintf(&b, `<text x="%.0f" y="%d">%s</text>`+"\n", max(x(lead), xOfOne)+6, y+5, h.lead(sections))
 	}
 	b.WriteString("</svg>\n")
 	return b.String()

@@ -9,8 +9,8 @@ import (
 )
 
 func TestHeadlineFindsItsRow(t *testing.T) {
-	sections := map[string]string{"s": "### A\n\n| n=10 | s | 1 | 9× |\n| n=1 | s | 4 | 0.5× |\n| n=2 | s | 4 |  |\n\n### B\n\n| n=3 | s | 1 | 7× |\n"}
-	for row, want := range map[string]float64{"n=1 | s": 0.5, "n=10 | s": 9, "n=2 | s": 0, "n=3 | s": 0} {
+	sections := map[string]string{"s": "### A\n\n| n=10 | s | 1 | 9× |\n| n=1 | s | 4 | tie: 0.5× (0.4–1.1) |\n| n=2 | s | 4 |  |\n\n### B\n\n| n=3 | s | 1 | 7× |\n"}
+	for row, want := range map[string]string{"n=1 | s": "tie: 0.5× (0.4–1.1)", "n=10 | s": "9×", "n=2 | s": "", "n=3 | s": ""} {
 		require.Equal(t, want, headline{section: "s", table: "A", row: row}.lead(sections), row)
 	}
 }

@@ -1,34 +1,36 @@
 // Command bench compares this library with others and prints the results as Markdown:
 //
-//	go -C bench run .                      all tables, with the medians of three runs
+//	go -C bench run .                      all tables, with the medians of seven runs
 //	go -C bench run . ring                 the tables of one package
 //	go -C bench run . -bench Owner ring    some of them
 //	go -C bench run . -o README.md         into the README
 //	go -C bench run . -o README.md ring    one section of it
 //
-// All libraries of a section run one after the other. On a shared machine, only ratios from the
-// same run can be compared. Each section begins with the package comment of its benchmarks, which
-// states their method, and each table with the comment of its benchmark.
+// Each section begins with the package comment of its benchmarks, which states their method, and each
+// table with the comment of its benchmark. A benchmark is named Name/param=value/.../impl=name. If an
+// implementation has a weaker guarantee, /without=text follows. A rate comes with the metric cpu-µs/op.
+//
+// The implementations alternate, because the program makes a pass over the benchmarks of a folder for
+// each run, in a new process. A benchmark with a costly start can instead make all runs in one pass.
+// It finds their number in the variable BENCH_RUNS.
 package main
 
 import (
-	"bytes"
 	"errors"
 	"flag"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 )
 
 func main() {
 	var p plan
 	flag.StringVar(&p.bench, "bench", ".", "which benchmarks, a regular expression as for go test")
-	flag.IntVar(&p.count, "count", 3, "how often each is run; the table shows medians")
-	flag.StringVar(&p.benchtime, "benchtime", "300ms", "how long each run lasts, as for go test")
+	flag.IntVar(&p.count, "count", 7, "how often each is run; the table shows medians, and the range of the lead")
+	flag.StringVar(&p.benchtime, "benchtime", "200ms", "how long each run lasts, as for go test")
 	out := flag.String("o", "", "write to this `file` instead of the standard output")
 	onlyHeadlines := flag.Bool("headlines", false, "measure nothing, and write the top of the file of -o from its tables")
 	flag.Usage = func() {
@@ -44,6 +46,8 @@ func main() {
 	switch {
 	case *onlyHeadlines && (*out == "" || len(folders) > 0):
 		err = errors.New("-headlines needs -o, and takes no folders")
+	case p.count < 1:
+		err = fmt.Errorf("-count is %d, but must be at least 1", p.count)
 	case *out == "":
 		err = printSections(folders, p)
 	default:
@@ -66,12 +70,6 @@ func benchFolders() (folders []string) {
 		}
 	}
 	return folders
-}
-
-// A plan says which benchmarks of a folder run, how often and how long.
-type plan struct {
-	bench, benchtime string
-	count            int
 }
 
 // printSections measures each folder, and prints its section.
@@ -121,32 +119,30 @@ func measureSection(folder string, p plan) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	var section strings.Builder
-	fmt.Fprintf(&section, "%s\n%s", m.section, origin())
-	fmt.Fprintf(&section, " Each value is the median of %d runs with `-benchtime %s`.\n", p.count, p.benchtime)
-	if p.bench != "." {
-		fmt.Fprintf(&section, "\nThe run included only the benchmarks that match `%s`.\n", p.bench)
+	var syncs syncTimes
+	between := func() error { return nil }
+	if slices.Contains(foldersThatSync, filepath.Clean(folder)) {
+		between = syncs.sample
 	}
-	if len(modules) > 0 {
-		fmt.Fprintf(&section, "\nVersions: %s.\n", strings.Join(modules, ", "))
-	}
-	results, err := measure(folder, p)
+	facts := []string{origin(), fmt.Sprintf("Each value is the median of %d runs with `-benchtime %s`.", p.count, p.benchtime)}
+	measured, err := p.measure(folder, between)
 	if err != nil {
 		return "", err
 	}
-	writeTables(&section, results, m.tables)
-	return section.String(), nil
-}
-
-// measure runs the benchmarks of one folder, showing their progress.
-func measure(folder string, p plan) ([]result, error) {
-	cmd := exec.Command("go", "test", "./"+folder, "-run", "^$", "-bench", p.bench, "-benchmem",
-		"-benchtime", p.benchtime, "-count", fmt.Sprint(p.count), "-timeout", "60m")
-	var out bytes.Buffer
-	cmd.Stdout = io.MultiWriter(&out, os.Stderr)
-	cmd.Stderr = os.Stderr
-	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("%s: %w", strings.Join(cmd.Args, " "), err)
+	if len(syncs) > 0 {
+		facts = append(facts, syncs.sentence())
 	}
-	return parse(out.String())
+	if measured.failures > 0 {
+		facts = append(facts, fmt.Sprintf("Passes that failed and were repeated: %d.", measured.failures))
+	}
+	if p.bench != "." {
+		facts = append(facts, fmt.Sprintf("The run included only the benchmarks that match `%s`.", p.bench))
+	}
+	var section strings.Builder
+	fmt.Fprintf(&section, "%s\n%s\n", m.section, strings.Join(facts, " "))
+	if len(modules) > 0 {
+		fmt.Fprintf(&section, "\nVersions: %s.\n", strings.Join(modules, ", "))
+	}
+	writeTables(&section, measured.results, m.tables)
+	return section.String(), nil
 }

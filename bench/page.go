@@ -13,7 +13,7 @@ import (
 
 const head = `# Benchmarks
 
-The lead says how many times better Parley is than the best other library in the same run. Below 1, the other one is better.
+The lead says how many times better Parley is than the best other library with the same guarantee. Below 1, the other one is better. The implementations alternate, so each run gives a ratio. The lead is the median of these ratios, and the lowest and the highest follow it. If that range includes 1, the row is a tie.
 
 `
 
@@ -22,7 +22,12 @@ const introduction = `A program writes this page, and [performance](../docs/perf
 	go -C bench run . -o README.md
 	go -C bench run . -o README.md ring lb
 
-The program saves each section as soon as it is measured. The values are medians, and the best one of a row is **bold**. A lead above 100 is left out, because the libraries then do different work. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations, processor times and median latencies.
+The program saves each section as soon as it is measured. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations and median latencies.
+
+- The values are medians, and the best one of a row is **bold**.
+- The time beside a rate is the processor time for one operation, of clients and servers together.
+- A column in *italics* has a weaker guarantee, and its title says what it leaves out. It counts neither for the lead nor for the best value.
+- A lead above 100 is left out, because the libraries then do different work.
 
 Four comparisons have pages of their own: [pbft with CometBFT](pbft/README.md), [crdt/replicate with dskit](replicate/README.md), [gossip under faults](gossip/README.md), and the [hit rates of cache with a real TTL](cache/README.md).
 `

@@ -1,0 +1,66 @@
+package main
+
+import (
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+const (
+	runOfA = "BenchmarkA/n=1/impl=parley-2 1 10 ns/op\nBenchmarkA/n=1/impl=peer-2 1 20 ns/op\n"
+	runOfB = "BenchmarkB/n=1/impl=parley-2 1 10 ns/op\n"
+)
+
+func TestOnlyTablesThatLackRunsAreRepeated(t *testing.T) {
+	var patterns []string
+	m, err := plan{bench: "./n=1", count: 3}.repeat(func(pattern string) (string, error) {
+		patterns = append(patterns, pattern)
+		if len(patterns) == 1 {
+			return runOfA + strings.Repeat(runOfB, 3), nil
+		}
+		return runOfA, nil
+	})
+	require.NoError(t, err)
+	require.Equal(t, []string{"./n=1", "^Benchmark(A)$/n=1", "^Benchmark(A)$/n=1"}, patterns)
+	require.Len(t, m.results, 3)
+	for _, r := range m.results {
+		require.Equal(t, 3, r.runs())
+	}
+}
+
+func TestAFailedPassIsCountedAndRepeated(t *testing.T) {
+	passes := 0
+	m, err := plan{bench: ".", count: 2}.repeat(func(string) (string, error) {
+		passes++
+		if passes == 2 {
+			return runOfA, errors.New("no heartbeat")
+		}
+		return runOfA, nil
+	})
+	require.NoError(t, err)
+	require.Equal(t, 3, passes)
+	require.Equal(t, 1, m.failures)
+	require.Equal(t, 2, m.results[0].runs())
+}
+
+func TestABrokenBenchmarkEndsItsSection(t *testing.T) {
+	broken := errors.New("broken")
+	_, err := plan{bench: ".", count: 7}.repeat(func(string) (string, error) { return "", broken })
+	require.ErrorIs(t, err, broken)
+}
+
+// Such a run would otherwise replace a section of the page with an empty one.
+func TestARunWithoutBenchmarksIsAnError(t *testing.T) {
+	_, err := plan{bench: ".", count: 7}.repeat(func(string) (string, error) { return "PASS\n", nil })
+	require.ErrorContains(t, err, "no benchmark has run")
+}
+
+func TestTheTimeOfABareSyncIsMeasured(t *testing.T) {
+	var times syncTimes
+	require.NoError(t, times.sample())
+	require.Len(t, times, 1)
+	require.Contains(t, syncTimes{3e5, 1e5, 2e6}.sentence(), "300 µs (100 µs to 2 ms in 3 samples")
+	require.Subset(t, benchFolders(), foldersThatSync)
+}
