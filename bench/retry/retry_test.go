@@ -1,13 +1,14 @@
 // Package retry_test compares the retries and hedges of parley with cenkalti/backoff,
 // avast/retry-go, sethvargo/go-retry and failsafe-go.
 //
-// All implementations allow three attempts without delay. What can be created once is
-// created before the measurement:
+// All implementations allow three attempts without delay. Each call gets a context, as in a server
+// whose requests have deadlines. What can be created once is created before the measurement:
 //
-//   - retry-go binds a retrier to one context. retry-go-fixed uses one retrier for all
-//     calls, and retry-go creates one for each call, as a context for each call requires.
+//   - retry-go binds a retrier to one context, so it creates one for each call. retry-go-fixed
+//     uses one retrier for all calls.
 //   - backoff and go-retry need a new back-off for each call, because it has state.
-//   - failsafe runs without a context, because that is faster.
+//   - failsafe derives an executor from the context of each call. failsafe-fixed uses one
+//     executor without a context.
 package retry_test
 
 import (
@@ -27,6 +28,9 @@ import (
 )
 
 var errDown = errors.New("service is down")
+
+// withoutContext marks the columns whose calls cannot have contexts of their own.
+const withoutContext = "/without=a context for each call"
 
 // A function has the two signatures that the libraries need, so that none of them needs an
 // adapter.
@@ -55,7 +59,7 @@ var impls = []impl{
 	{"retry-go", func(ctx context.Context, f function) func() (int, error) {
 		return func() (int, error) { return retrier(ctx).Do(f.plain) }
 	}},
-	{"retry-go-fixed", func(ctx context.Context, f function) func() (int, error) {
+	{"retry-go-fixed" + withoutContext, func(ctx context.Context, f function) func() (int, error) {
 		fixed := retrier(ctx)
 		return func() (int, error) { return fixed.Do(f.plain) }
 	}},
@@ -70,7 +74,11 @@ var impls = []impl{
 		}
 		return func() (int, error) { return sethvargo.DoValue(ctx, sethvargo.WithMaxRetries(2, none), op) }
 	}},
-	{"failsafe", func(_ context.Context, f function) func() (int, error) {
+	{"failsafe", func(ctx context.Context, f function) func() (int, error) {
+		executor := failsafe.With(retrypolicy.NewBuilder[int]().WithMaxAttempts(3).Build())
+		return func() (int, error) { return executor.WithContext(ctx).Get(f.plain) }
+	}},
+	{"failsafe-fixed" + withoutContext, func(_ context.Context, f function) func() (int, error) {
 		executor := failsafe.With(retrypolicy.NewBuilder[int]().WithMaxAttempts(3).Build())
 		return func() (int, error) { return executor.Get(f.plain) }
 	}},
@@ -81,33 +89,40 @@ func retrier(ctx context.Context) *avast.RetrierWithData[int] {
 		avast.DelayType(avast.FixedDelay), avast.LastErrorOnly(true))
 }
 
-// run measures the function that make returns. Each goroutine calls make for itself.
-func run(b *testing.B, name, impl string, make func() func() (int, error)) {
-	b.Run(name+"goroutines=1/impl="+impl, func(b *testing.B) {
-		b.ReportAllocs()
-		op := make()
-		for b.Loop() {
-			if _, err := op(); err != nil {
-				b.Fatal(err)
-			}
-		}
-	})
-	b.Run(name+"goroutines=cpus/impl="+impl, func(b *testing.B) {
-		b.ReportAllocs()
-		b.RunParallel(func(pb *testing.PB) {
-			op := make()
-			for pb.Next() {
+// compare measures each implementation, first in one goroutine and then in one for each processor.
+// Each goroutine calls newFunction for itself.
+func compare(b *testing.B, impls []impl, newFunction func() function) {
+	for _, i := range impls {
+		b.Run("goroutines=1/impl="+i.name, func(b *testing.B) {
+			b.ReportAllocs()
+			op := i.make(b.Context(), newFunction())
+			for b.Loop() {
 				if _, err := op(); err != nil {
-					b.Error(err)
+					b.Fatal(err)
 				}
 			}
 		})
-	})
+	}
+	for _, i := range impls {
+		b.Run("goroutines=cpus/impl="+i.name, func(b *testing.B) {
+			b.ReportAllocs()
+			b.RunParallel(func(pb *testing.PB) {
+				op := i.make(b.Context(), newFunction())
+				for pb.Next() {
+					if _, err := op(); err != nil {
+						b.Error(err)
+					}
+				}
+			})
+		})
+	}
 }
 
-var succeeds = function{
-	plain:   func() (int, error) { return 7, nil },
-	withCtx: func(context.Context) (int, error) { return 7, nil },
+func succeeds() function {
+	return function{
+		plain:   func() (int, error) { return 7, nil },
+		withCtx: func(context.Context) (int, error) { return 7, nil },
+	}
 }
 
 // failsTwice returns a function that succeeds on every third call.
@@ -125,18 +140,10 @@ func failsTwice() function {
 
 // BenchmarkSucceeds measures a call that succeeds at once. Without retries, it takes about
 // 1 ns.
-func BenchmarkSucceeds(b *testing.B) {
-	for _, i := range impls {
-		run(b, "", i.name, func() func() (int, error) { return i.make(b.Context(), succeeds) })
-	}
-}
+func BenchmarkSucceeds(b *testing.B) { compare(b, impls, succeeds) }
 
 // BenchmarkFailsTwice measures three attempts without a wait.
-func BenchmarkFailsTwice(b *testing.B) {
-	for _, i := range impls {
-		run(b, "", i.name, func() func() (int, error) { return i.make(b.Context(), failsTwice()) })
-	}
-}
+func BenchmarkFailsTwice(b *testing.B) { compare(b, impls, failsTwice) }
 
 // BenchmarkBudget measures a call that succeeds at once, with a budget that all goroutines share.
 func BenchmarkBudget(b *testing.B) {
@@ -144,24 +151,32 @@ func BenchmarkBudget(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	ctx, policy := b.Context(), retry.Policy{Budget: shared}
-	run(b, "", "parley", func() func() (int, error) {
-		return func() (int, error) { return retry.Do(ctx, policy, succeeds.withCtx) }
-	})
+	policy := retry.Policy{Budget: shared}
+	ours := impl{"parley", func(ctx context.Context, f function) func() (int, error) {
+		return func() (int, error) { return retry.Do(ctx, policy, f.withCtx) }
+	}}
 	executor := failsafe.With(retrypolicy.NewBuilder[int]().WithMaxAttempts(3).WithBudget(budget.New()).Build())
-	run(b, "", "failsafe", func() func() (int, error) {
-		return func() (int, error) { return executor.Get(succeeds.plain) }
-	})
+	compare(b, append([]impl{ours}, failsafeImpls(executor)...), succeeds)
 }
 
 // BenchmarkHedge measures a call that succeeds before it is hedged.
 func BenchmarkHedge(b *testing.B) {
-	ctx, policy := b.Context(), retry.HedgePolicy{After: time.Second}
-	run(b, "", "parley", func() func() (int, error) {
-		return func() (int, error) { return retry.Hedge(ctx, policy, succeeds.withCtx) }
-	})
+	policy := retry.HedgePolicy{After: time.Second}
+	ours := impl{"parley", func(ctx context.Context, f function) func() (int, error) {
+		return func() (int, error) { return retry.Hedge(ctx, policy, f.withCtx) }
+	}}
 	executor := failsafe.With(hedgepolicy.NewWithDelay[int](time.Second))
-	run(b, "", "failsafe", func() func() (int, error) {
-		return func() (int, error) { return executor.Get(succeeds.plain) }
-	})
+	compare(b, append([]impl{ours}, failsafeImpls(executor)...), succeeds)
+}
+
+// failsafeImpls returns the calls through an executor that all goroutines share.
+func failsafeImpls(executor failsafe.Executor[int]) []impl {
+	return []impl{
+		{"failsafe", func(ctx context.Context, f function) func() (int, error) {
+			return func() (int, error) { return executor.WithContext(ctx).Get(f.plain) }
+		}},
+		{"failsafe-fixed" + withoutContext, func(_ context.Context, f function) func() (int, error) {
+			return func() (int, error) { return executor.Get(f.plain) }
+		}},
+	}
 }
