@@ -99,12 +99,27 @@ func run(b *testing.B, impls []impl) {
 	}
 }
 
-// BenchmarkRoundRobin compares different amounts of work: Parley also counts the calls in flight and
-// records each outcome, while the picker of gRPC only increments a counter.
+// BenchmarkDefault measures the default policy, LatencyAware. Like p2c of kratos and p2c_ewma of
+// go-zero, it compares the latencies and the calls in flight of random backends. It draws four of
+// them, and the peers draw two.
+func BenchmarkDefault(b *testing.B) {
+	run(b, append([]impl{
+		{"parley", func(b *testing.B, n int) func() { return parley(b, nil, n) }},
+		{"kratos", func(b *testing.B, n int) func() { return kratos(b, kratosp2c.New(), n) }},
+	}, goZero()...))
+}
+
+// BenchmarkRoundRobin has no peer that does the same work. Parley records the outcome of each call,
+// so that it can eject a backend that fails, while the picker of gRPC only increments a counter.
+// parley-pick-only does the work of gRPC: it picks and reports nothing.
 func BenchmarkRoundRobin(b *testing.B) {
 	run(b, []impl{
 		{"parley", func(b *testing.B, n int) func() { return parley(b, lb.RoundRobin{}, n) }},
-		{"grpc", func(b *testing.B, n int) func() { return grpcCall(grpcPicker(b, "round_robin", "{}", n)) }},
+		{"parley-pick-only/without=outcomes", func(b *testing.B, n int) func() {
+			balancer := newBalancer(b, lb.RoundRobin{}, n)
+			return func() { _, _ = balancer.Pick(lb.Request{}) }
+		}},
+		{"grpc/without=outcomes", func(b *testing.B, n int) func() { return grpcCall(grpcPicker(b, "round_robin", "{}", n)) }},
 	})
 }
 
@@ -123,13 +138,6 @@ func BenchmarkWeighted(b *testing.B) {
 		{"grpc", grpcWeighted},
 		{"kratos", func(b *testing.B, n int) func() { return kratos(b, kratoswrr.New(), n) }},
 	})
-}
-
-func BenchmarkLatencyAware(b *testing.B) {
-	run(b, append([]impl{
-		{"parley", func(b *testing.B, n int) func() { return parley(b, lb.LatencyAware{}, n) }},
-		{"kratos", func(b *testing.B, n int) func() { return kratos(b, kratosp2c.New(), n) }},
-	}, goZero()...))
 }
 
 // BenchmarkConsistentHash picks by one of 1,024 keys. It has no peer, and neither has Maglev.
