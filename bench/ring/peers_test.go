@@ -4,13 +4,22 @@
 // with go-jump and go-rendezvous.
 //
 // Every implementation has its default configuration or the one that its README
-// recommends. If the hash function can be chosen, it is XXH64, which is the fastest
-// one for all of them. The keys are the same for all.
+// recommends. buraksezer, go-jump and go-rendezvous have no default hash function,
+// and get XXH64, which Parley uses. The keys are the same for all.
+//
+// The time to build or change a ring grows with its points, and more points spread
+// the keys more evenly (see max/mean). A node has 128 points in Parley, 50 in
+// groupcache, 20 in stathat, 10 in lafikl and one in serialx. So the last three do
+// not count for the lead in AddAndRemove and Build. buraksezer has 20, but counts,
+// because it limits the load of a node. The columns that end in 128-points have as
+// many as Parley, and XXH64 if the library allows it. A cell is empty if its ring
+// takes too long to build.
 package ring_test
 
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"unsafe"
 
 	buraksezer "github.com/buraksezer/consistent"
@@ -30,23 +39,53 @@ type hashRing struct {
 	leave  func(name string)
 }
 
-// An implementation creates rings. A slow one needs 15 seconds (lafikl), one minute
-// (buraksezer) or three minutes (stathat) for 10,000 nodes, and is not measured
-// with so many.
+// An implementation creates rings of up to maxNodes nodes. With 10,000 nodes, lafikl
+// needs 15 seconds, buraksezer one minute and stathat three minutes.
 type implementation struct {
-	name    string
-	newRing func(names []string) *hashRing
-	slow    bool
+	name     string
+	newRing  func(names []string) *hashRing
+	maxNodes int
 }
 
 // implementations lists package ring first.
 var implementations = []implementation{
-	{"parley", newParley, false},
-	{"buraksezer", newBuraksezer, true},
-	{"stathat", newStathat, true},
-	{"serialx", newSerialx, false},
-	{"groupcache", newGroupcache, false},
-	{"lafikl", newLafikl, true},
+	{"parley", newParley, 10_000},
+	{"buraksezer", newBuraksezer, 1000},
+	{"stathat", newStathat, 1000},
+	{"serialx", newSerialx, 10_000},
+	{"groupcache", newGroupcache, 10_000},
+	{"lafikl", newLafikl, 1000},
+}
+
+// builders are the columns of the tables whose times depend on the number of points.
+var builders = []implementation{
+	{"parley", newParley, 10_000},
+	{"buraksezer", newBuraksezer, 1000},
+	{"groupcache", newGroupcache, 10_000},
+	{"groupcache-128-points", newDenseGroupcache, 1000},
+	{"stathat-128-points", newDenseStathat, 10},
+	{"serialx-128-points", newDenseSerialx, 1000},
+	{"stathat" + withFewPoints, newStathat, 1000},
+	{"serialx" + withFewPoints, newSerialx, 10_000},
+	{"lafikl" + withFewPoints, newLafikl, 1000},
+}
+
+const withFewPoints = "/without=an even spread"
+
+// slowRings keeps the rings that are slow to build, by implementation and size.
+var slowRings = map[string]*hashRing{}
+
+// ringOf returns a ring of n nodes. The caller must undo its changes.
+func (i implementation) ringOf(n int) *hashRing {
+	key := fmt.Sprint(strings.TrimSuffix(i.name, withFewPoints), "/", n)
+	if r := slowRings[key]; r != nil {
+		return r
+	}
+	r := i.newRing(names(n))
+	if slices.Contains([]string{"buraksezer/1000", "stathat/1000", "lafikl/1000"}, key) {
+		slowRings[key] = r
+	}
+	return r
 }
 
 func newParley(names []string) *hashRing {
@@ -103,8 +142,15 @@ func newBuraksezer(names []string) *hashRing {
 	}
 }
 
-func newStathat(names []string) *hashRing {
+func newStathat(names []string) *hashRing { return fillStathat(stathat.New(), names) }
+
+func newDenseStathat(names []string) *hashRing {
 	c := stathat.New()
+	c.NumberOfReplicas = ring.DefaultVirtualNodes
+	return fillStathat(c, names)
+}
+
+func fillStathat(c *stathat.Consistent, names []string) *hashRing {
 	c.Set(names)
 	return &hashRing{
 		owner: func(key string) string { name, _ := c.Get(key); return name },
@@ -128,14 +174,38 @@ func newSerialx(names []string) *hashRing {
 	}
 }
 
+type serialxKey uint64
+
+func (k serialxKey) Less(other hashring.HashKey) bool { return k < other.(serialxKey) }
+
+// newDenseSerialx uses weights, because a node has one point for each unit of weight.
+func newDenseSerialx(names []string) *hashRing {
+	weights := make(map[string]int, len(names))
+	for _, name := range names {
+		weights[name] = ring.DefaultVirtualNodes
+	}
+	h := hashring.NewWithHashAndWeights(weights, func(data []byte) hashring.HashKey { return serialxKey(xxHash{}.Sum64(data)) })
+	return &hashRing{
+		owner: func(key string) string { name, _ := h.GetNode(key); return name },
+		join:  func(name string) { h = h.AddWeightedNode(name, ring.DefaultVirtualNodes) },
+		leave: func(name string) { h = h.RemoveNode(name) },
+	}
+}
+
 // newGroupcache uses the 50 replicas and the default hash function of groupcache.
-// As groupcache does, it creates a new map for every change.
-func newGroupcache(names []string) *hashRing {
-	m := consistenthash.New(50, nil)
+func newGroupcache(names []string) *hashRing { return groupcacheWith(50, nil, names) }
+
+func newDenseGroupcache(names []string) *hashRing {
+	return groupcacheWith(ring.DefaultVirtualNodes, func(data []byte) uint32 { return uint32(xxHash{}.Sum64(data)) }, names)
+}
+
+// groupcacheWith creates a new map for every change, as groupcache does.
+func groupcacheWith(points int, hash consistenthash.Hash, names []string) *hashRing {
+	m := consistenthash.New(points, hash)
 	m.Add(names...)
 	names = slices.Clone(names)
 	rebuild := func() {
-		m = consistenthash.New(50, nil)
+		m = consistenthash.New(points, hash)
 		m.Add(names...)
 	}
 	return &hashRing{

@@ -10,10 +10,13 @@ import (
 )
 
 // runAll runs a benchmark for every implementation and number of nodes.
-func runAll(b *testing.B, sizes []int, benchmark func(b *testing.B, n int, impl implementation)) {
+func runAll(b *testing.B, impls []implementation, sizes []int, benchmark func(b *testing.B, n int, impl implementation)) {
+	if testing.Short() {
+		sizes = sizes[:1]
+	}
 	for _, n := range sizes {
-		for _, impl := range implementations {
-			if impl.slow && n > 1000 {
+		for _, impl := range impls {
+			if n > impl.maxNodes {
 				continue
 			}
 			b.Run(fmt.Sprintf("nodes=%d/impl=%s", n, impl.name), func(b *testing.B) { benchmark(b, n, impl) })
@@ -25,18 +28,19 @@ func runAll(b *testing.B, sizes []int, benchmark func(b *testing.B, n int, impl 
 // most of half a million keys with the average.
 func BenchmarkOwner(b *testing.B) {
 	all := keys(500_000)
-	runAll(b, []int{10, 100, 1000, 10_000}, func(b *testing.B, n int, impl implementation) {
-		r := impl.newRing(names(n))
+	runAll(b, implementations, []int{10, 100, 1000, 10_000}, func(b *testing.B, n int, impl implementation) {
+		r := impl.ringOf(n)
+		benchmarkLookups(b, r.owner)
+		if n > 1000 { // with more nodes, there are too few keys for a meaningful result
+			return
+		}
 		count, highest := map[string]int{}, 0
 		for _, key := range all {
 			owner := r.owner(key)
 			count[owner]++
 			highest = max(highest, count[owner])
 		}
-		benchmarkLookups(b, r.owner)
-		if n <= 1000 { // with more nodes, there are too few keys for a meaningful result
-			b.ReportMetric(float64(highest)*float64(n)/float64(len(all)), "max/mean")
-		}
+		b.ReportMetric(float64(highest)*float64(n)/float64(len(all)), "max/mean")
 	})
 }
 
@@ -55,7 +59,7 @@ func BenchmarkOwners(b *testing.B) {
 	cached := keys(1 << 14)
 	for _, n := range []int{10, 1000} {
 		for _, impl := range implementations {
-			r := impl.newRing(names(n))
+			r := impl.ringOf(n)
 			if r.owners == nil {
 				continue
 			}
@@ -73,8 +77,8 @@ func BenchmarkOwners(b *testing.B) {
 // old-moves is the share of all keys that move between two old nodes.
 func BenchmarkAddAndRemove(b *testing.B) {
 	all := keys(200_000)
-	runAll(b, []int{10, 1000}, func(b *testing.B, n int, impl implementation) {
-		r := impl.newRing(names(n))
+	runAll(b, builders, []int{10, 1000}, func(b *testing.B, n int, impl implementation) {
+		r := impl.ringOf(n)
 		before := make([]string, len(all))
 		for i, key := range all {
 			before[i] = r.owner(key)
@@ -102,7 +106,7 @@ func BenchmarkAddAndRemove(b *testing.B) {
 
 // BenchmarkBuild creates a ring.
 func BenchmarkBuild(b *testing.B) {
-	runAll(b, []int{10, 1000, 10_000}, func(b *testing.B, n int, impl implementation) {
+	runAll(b, builders, []int{10, 1000, 10_000}, func(b *testing.B, n int, impl implementation) {
 		list := names(n)
 		for b.Loop() {
 			impl.newRing(list)
