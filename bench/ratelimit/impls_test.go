@@ -27,23 +27,26 @@ import (
 var implNames = []string{"parley", "x-time", "uber", "failsafe", "throttled", "go-limiter"}
 
 // newLimiters returns a limiter of each implementation. It allows n events in each period. Those
-// that have a burst allow burst events at once.
-func newLimiters(b *testing.B, n, burst int, period time.Duration) map[string]func() bool {
+// that have a burst allow burst events at once, and drain has a function that empties their bucket.
+func newLimiters(b *testing.B, n, burst int, period time.Duration) (allow, drain map[string]func() bool) {
 	ctx := b.Context()
 	ours, err := ratelimit.New(ratelimit.Per(n, period), burst)
 	require.NoError(b, err)
 	xtime := rate.NewLimiter(rate.Limit(float64(n)/period.Seconds()), burst)
 	blocking := uber.New(n, uber.Per(period), uber.WithoutSlack)
 	smooth := ratelimiter.NewSmooth[any](uint(n), period)
-	return map[string]func() bool{
-		"parley":   ours.Allow,
-		"x-time":   xtime.Allow,
-		"uber":     func() bool { blocking.Take(); return true },
-		"failsafe": smooth.TryAcquirePermit,
-		"throttled": func() func() bool {
-			allow := newThrottled(b, n, burst, period, 0)
-			return func() bool { return allow("key") }
-		}(),
+	gcra := newThrottled(b, n, burst, period, 0)
+	drain = map[string]func() bool{
+		"parley":    func() bool { return ours.AllowN(time.Now(), burst) },
+		"x-time":    func() bool { return xtime.AllowN(time.Now(), burst) },
+		"throttled": func() bool { return gcra("key", burst) },
+	}
+	allow = map[string]func() bool{
+		"parley":    ours.Allow,
+		"x-time":    xtime.Allow,
+		"uber":      func() bool { blocking.Take(); return true },
+		"failsafe":  smooth.TryAcquirePermit,
+		"throttled": func() bool { return gcra("key", 1) },
 		"go-limiter": func() func() bool {
 			store, err := memorystore.New(&memorystore.Config{Tokens: uint64(n), Interval: period})
 			require.NoError(b, err)
@@ -54,16 +57,17 @@ func newLimiters(b *testing.B, n, burst int, period time.Duration) map[string]fu
 			}
 		}(),
 	}
+	return allow, drain
 }
 
-func newThrottled(b *testing.B, n, burst int, period time.Duration, maxKeys int) func(string) bool {
+func newThrottled(b *testing.B, n, burst int, period time.Duration, maxKeys int) func(key string, tokens int) bool {
 	store, err := memstore.NewCtx(maxKeys)
 	require.NoError(b, err)
 	limiter, err := throttled.NewGCRARateLimiterCtx(store, throttled.RateQuota{MaxRate: throttled.PerDuration(n, period), MaxBurst: burst - 1})
 	require.NoError(b, err)
 	ctx := b.Context()
-	return func(key string) bool {
-		limited, _, err := limiter.RateLimitCtx(ctx, key, 1)
+	return func(key string, tokens int) bool {
+		limited, _, err := limiter.RateLimitCtx(ctx, key, tokens)
 		return !limited && err == nil
 	}
 }
@@ -92,7 +96,10 @@ func newKeyedLimiters(b *testing.B, n, burst int, period time.Duration, keys int
 				return l.Allow()
 			}
 		},
-		"throttled": func() func(string) bool { return newThrottled(b, n, burst, period, 0) },
+		"throttled": func() func(string) bool {
+			gcra := newThrottled(b, n, burst, period, 0)
+			return func(key string) bool { return gcra(key, 1) }
+		},
 		"go-limiter": func() func(string) bool {
 			store, err := memorystore.New(&memorystore.Config{Tokens: uint64(burst), Interval: period, InitialAlloc: keys})
 			require.NoError(b, err)

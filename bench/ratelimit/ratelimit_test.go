@@ -39,12 +39,13 @@ func compare(b *testing.B, impls map[string]func() bool) {
 
 // BenchmarkAllowed measures calls below the limit.
 func BenchmarkAllowed(b *testing.B) {
-	compare(b, newLimiters(b, 1e9, 1e9, time.Second))
+	impls, _ := newLimiters(b, 1e9, 1e9, time.Second)
+	compare(b, impls)
 }
 
 // BenchmarkDenied measures calls above the limit.
 func BenchmarkDenied(b *testing.B) {
-	impls := newLimiters(b, 1, 1, time.Hour)
+	impls, _ := newLimiters(b, 1, 1, time.Hour)
 	delete(impls, "uber") // its call would block
 	for _, op := range impls {
 		op()
@@ -52,15 +53,16 @@ func BenchmarkDenied(b *testing.B) {
 	compare(b, impls)
 }
 
-// BenchmarkAccuracy counts how many events each limiter allows in one second, if goroutines ask
+// BenchmarkAccuracy counts how many events each limiter allows in 300 ms, if goroutines ask
 // as fast as possible. %off is how far this is from limit * time, and %over is how far it is above.
 // A difference of less than one event does not count.
 //
 // Limiters with a burst have one of a tenth of a second, and begin with an empty bucket. So they can
 // catch up if the operating system interrupts the goroutines. go.uber.org/ratelimit and failsafe-go
-// have no burst: on a busy machine, such interruptions are a part of their error.
+// have no burst: on a busy machine, such interruptions are a part of their error. go-limiter has
+// fixed windows of a tenth of a second.
 func BenchmarkAccuracy(b *testing.B) {
-	duration := time.Second
+	duration := 300 * time.Millisecond
 	if testing.Short() {
 		duration = 20 * time.Millisecond
 	}
@@ -70,8 +72,12 @@ func BenchmarkAccuracy(b *testing.B) {
 			for _, impl := range implNames {
 				b.Run(fmt.Sprintf("limit=%d/goroutines=%d/impl=%s", perSecond, goroutines, impl), func(b *testing.B) {
 					for b.Loop() {
-						op := newLimiters(b, perSecond, burst, time.Second)[impl]
-						n, took := countAllowed(op, emptyBucket(op, max(duration/6, 100*time.Millisecond)), goroutines, duration)
+						allow, drain := newLimiters(b, burst, burst, time.Second/10)
+						began := time.Now()
+						if takeBurst := drain[impl]; takeBurst != nil && !takeBurst() {
+							b.Fatal("the new bucket was not full")
+						}
+						n, took := countAllowed(allow[impl], began, goroutines, duration)
 						ideal := float64(perSecond) * took.Seconds()
 						over, under := max(0, n-math.Ceil(ideal)), max(0, math.Floor(ideal)-n)
 						b.ReportMetric(100*(over+under)/ideal, "%off")
@@ -82,21 +88,6 @@ func BenchmarkAccuracy(b *testing.B) {
 			}
 		}
 	}
-}
-
-// emptyBucket calls op until it denies an event, and returns the time of the last allowed event.
-// Some limiters never deny one, because they block or are slower than their limit. Then it stops
-// after 2*timeout.
-func emptyBucket(op func() bool, timeout time.Duration) (at time.Time) {
-	began := time.Now()
-	for n := 0; op() && (n%64 > 0 || time.Since(began) < timeout); n++ {
-		continue
-	}
-	at = time.Now()
-	for op() && at.Sub(began) < 2*timeout { // tokens that have come back meanwhile
-		at = time.Now()
-	}
-	return at
 }
 
 // countAllowed calls op from many goroutines until duration has passed since began. It returns how
@@ -135,39 +126,47 @@ func BenchmarkMillionKeys(b *testing.B) {
 		keys[i] = fmt.Sprintf("user:%08d", i)
 	}
 	impls := newKeyedLimiters(b, 1000, 1000, time.Hour, count)
+	type filled struct {
+		name        string
+		allow       func(string) bool
+		bytesPerKey float64
+	}
+	var limiters []filled
+	before := heapSize()
 	for _, impl := range implNames {
 		newLimiter := impls[impl]
 		if newLimiter == nil {
 			continue
 		}
-		before := heapSize()
-		op := newLimiter()
+		allow := newLimiter()
 		for _, key := range keys {
-			op(key)
+			allow(key)
 		}
-		bytesPerKey := (heapSize() - before) / float64(count)
-		run := func(name string, f func(*testing.B)) {
-			b.Run("goroutines="+name+"/impl="+impl, func(b *testing.B) {
-				b.ReportAllocs()
-				f(b)
-				b.ReportMetric(bytesPerKey, "B/key")
-			})
-		}
-		run("1", func(b *testing.B) {
+		after := heapSize()
+		limiters = append(limiters, filled{impl, allow, (after - before) / float64(count)})
+		before = after
+	}
+	for _, l := range limiters {
+		b.Run("goroutines=1/impl="+l.name, func(b *testing.B) {
+			b.ReportAllocs()
 			random := rand.New(rand.NewPCG(1, 2))
 			for b.Loop() {
-				op(keys[random.IntN(count)])
+				l.allow(keys[random.IntN(count)])
 			}
+			b.ReportMetric(l.bytesPerKey, "B/key")
 		})
-		run("cpus", func(b *testing.B) {
+	}
+	for _, l := range limiters {
+		b.Run("goroutines=cpus/impl="+l.name, func(b *testing.B) {
+			b.ReportAllocs()
 			b.RunParallel(func(pb *testing.PB) {
 				random := rand.New(rand.NewPCG(1, rand.Uint64()))
 				for pb.Next() {
-					op(keys[random.IntN(count)])
+					l.allow(keys[random.IntN(count)])
 				}
 			})
+			b.ReportMetric(l.bytesPerKey, "B/key")
 		})
-		runtime.KeepAlive(op)
 	}
 }
 
