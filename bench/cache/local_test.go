@@ -1,6 +1,6 @@
 // Package cache_test compares package cache with groupcache and otter. Keys have 8 bytes, and values
-// 1 KiB. All caches have room for the same number of entries, and a load costs nothing. The entries of
-// Parley and otter expire after an hour, and those of groupcache never.
+// 1 KiB. All caches have room for the same number of entries. A load costs nothing, unless a table says
+// otherwise. The entries of Parley and otter expire after an hour, and those of groupcache never.
 package cache_test
 
 import (
@@ -73,7 +73,8 @@ func startGroup(name string, bytes int64, load loadFunc) getFunc {
 	}
 }
 
-func loadKeys(b *testing.B, get getFunc) (keys [4096]string) {
+func loadKeys(b *testing.B, get getFunc, count int) []string {
+	keys := make([]string, count)
 	for i := range keys {
 		keys[i] = keyOf(uint64(i))
 		require.NoError(b, get(keys[i]))
@@ -86,50 +87,99 @@ func BenchmarkLocalHit(b *testing.B) {
 		for _, c := range localCaches {
 			b.Run(fmt.Sprintf("goroutines=%d/impl=%s", goroutines, c.name), func(b *testing.B) {
 				get := c.start(b, 10_000, loadValue)
-				readInParallel(b, goroutines, get, loadKeys(b, get))
+				readInParallel(b, goroutines, get, loadKeys(b, get, 4096))
 			})
 		}
 	}
 }
 
-// BenchmarkMisses times 200,000 reads from a new cache that has room for 2,000 of 100,000 keys.
-func BenchmarkMisses(b *testing.B) {
-	reads := uint64(200_000)
-	if testing.Short() {
-		reads = 1000
+// A trace returns the key of read i. zipf is a random number with a Zipf distribution.
+type trace func(i, zipf uint64) uint64
+
+func zipfKeys(_, zipf uint64) uint64 { return zipf }
+
+func zipfKeysAndScans(i, zipf uint64) uint64 {
+	if i%15_000 < 5000 {
+		return 1e6 + i
 	}
-	for _, trace := range []struct {
-		name string
-		key  func(i, zipf uint64) uint64
-	}{
-		{"zipf", func(_, zipf uint64) uint64 { return zipf }},
-		{"zipf-and-scans", func(i, zipf uint64) uint64 {
-			if i%15_000 < 5000 {
-				return 1e6 + i
-			}
-			return zipf
-		}},
-		{"moving-zipf", func(i, zipf uint64) uint64 { return zipf + i/20_000*1e5 }},
-		{"loop", func(i, _ uint64) uint64 { return i % 2500 }},
+	return zipf
+}
+
+func movingZipfKeys(i, zipf uint64) uint64 { return zipf + i/20_000*1e5 }
+
+func loopKeys(i, _ uint64) uint64 { return i % 2500 }
+
+// BenchmarkMisses reads from a new cache that has room for 2,000 of 100,000 keys, or of 2,500 in the
+// loop. With a load of 0s, it times the first 200,000 reads. With a load of 100µs, it times 5,000 reads
+// that follow 50,000 others. That load keeps a processor busy, because a sleep cannot be so short.
+func BenchmarkMisses(b *testing.B) {
+	const realLoad = 100 * time.Microsecond
+	for _, row := range []missesRow{
+		{"zipf", zipfKeys, 0, 0, 200_000},
+		{"zipf-and-scans", zipfKeysAndScans, 0, 0, 200_000},
+		{"moving-zipf", movingZipfKeys, 0, 0, 200_000},
+		{"loop", loopKeys, 0, 0, 200_000},
+		{"zipf", zipfKeys, realLoad, 50_000, 5000},
+		{"loop", loopKeys, realLoad, 50_000, 5000},
 	} {
+		if testing.Short() {
+			row.untimed /= 1000
+			row.timed /= 1000
+		}
 		for _, c := range localCaches {
-			b.Run("keys="+trace.name+"/impl="+c.name, func(b *testing.B) {
-				loads, value := 0, make([]byte, valueSize)
+			b.Run(fmt.Sprintf("keys=%s/load=%v/impl=%s", row.name, row.load, c.name), func(b *testing.B) {
+				var took time.Duration
+				misses := 0
 				for b.Loop() {
-					get := c.start(b, 2000, func(context.Context, string) ([]byte, error) {
-						loads++
-						return value, nil
-					})
-					zipf := rand.NewZipf(rand.New(rand.NewPCG(1, 2)), 1.01, 1, 99_999)
-					for i := range reads {
-						if err := get(keyOf(trace.key(i, zipf.Uint64()))); err != nil {
-							b.Fatal(err)
-						}
-					}
+					d, n := row.replay(b, func(load loadFunc) getFunc { return c.start(b, 2000, load) })
+					took += d
+					misses += n
 				}
-				b.ReportMetric(100*float64(loads)/float64(reads)/float64(b.N), "%misses")
+				b.ReportMetric(float64(took)/float64(b.N), "ns/op")
+				b.ReportMetric(100*float64(misses)/float64(row.timed)/float64(b.N), "%misses")
 			})
 		}
+	}
+}
+
+type missesRow struct {
+	name           string
+	key            trace
+	load           time.Duration
+	untimed, timed uint64 // numbers of reads
+}
+
+// replay reads the trace from a new cache, and returns the duration and the misses of the timed reads.
+func (r missesRow) replay(b *testing.B, start func(loadFunc) getFunc) (took time.Duration, misses int) {
+	var load time.Duration
+	value := make([]byte, valueSize)
+	get := start(func(context.Context, string) ([]byte, error) {
+		misses++
+		spin(load)
+		return value, nil
+	})
+	zipf := rand.NewZipf(rand.New(rand.NewPCG(1, 2)), 1.01, 1, 99_999)
+	read := func(from, to uint64) {
+		for i := from; i < to; i++ {
+			if err := get(keyOf(r.key(i, zipf.Uint64()))); err != nil {
+				b.Fatal(err)
+			}
+		}
+	}
+	read(0, r.untimed)
+	misses = 0
+	load = r.load
+	began := time.Now()
+	read(r.untimed, r.untimed+r.timed)
+	return time.Since(began), misses
+}
+
+func spin(d time.Duration) {
+	if d == 0 {
+		return
+	}
+	for began := time.Now(); time.Since(began) < d; {
+		continue
 	}
 }
 

@@ -19,6 +19,9 @@ import (
 	"github.com/parley-go/parley/transport/tcp"
 )
 
+// remoteKeys is small, because each attempt of a benchmark first reads them all over the network.
+const remoteKeys = 256
+
 // Every read goes to the owner over loopback, and is a hit there. Both nodes run in this process.
 // groupcache has no TLS.
 func BenchmarkHitOnTheOwner(b *testing.B) {
@@ -32,14 +35,14 @@ func BenchmarkHitOnTheOwner(b *testing.B) {
 }
 
 func measureRemote(b *testing.B, callers int, get getFunc) {
-	keys := loadKeys(b, get)
+	keys := loadKeys(b, get, remoteKeys)
 	before := processor.Time(b)
 	readInParallel(b, callers, get, keys)
 	b.ReportMetric(float64((processor.Time(b)-before).Microseconds())/float64(b.N), "cpu-µs/op")
 }
 
 // readInParallel gives each caller keys of its own, so that no two share a fetch.
-func readInParallel(b *testing.B, callers int, get getFunc, keys [4096]string) {
+func readInParallel(b *testing.B, callers int, get getFunc, keys []string) {
 	b.ResetTimer()
 	var all sync.WaitGroup
 	for caller := range callers {
@@ -88,7 +91,7 @@ var pool = groupcache.NewHTTPPoolOpts("self", nil)
 // owner's group is filled while the pool has no peers, so that it never asks one.
 func startRemoteGroup(b *testing.B) getFunc {
 	id := fmt.Sprint(rand.Uint64())
-	loadKeys(b, startGroup("owner"+id, 64<<20, loadValue))
+	loadKeys(b, startGroup("owner"+id, 64<<20, loadValue), remoteKeys)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.URL.Path = strings.Replace(r.URL.Path, "reader", "owner", 1)
 		pool.ServeHTTP(w, r)
