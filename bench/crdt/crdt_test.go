@@ -194,7 +194,7 @@ func runWithSets(b *testing.B, f func(b *testing.B, s benchmarkSet, next func() 
 		return []benchmarkSet{
 			{"parley", func(e string) { ours.Add(e) }, func(e string) { ours.Remove(e) }},
 			{"textbook", textbook.add, textbook.remove},
-			{"map", func(e string) { plain[e]++ }, func(e string) { delete(plain, e) }},
+			{"map/without=replication", func(e string) { plain[e]++ }, func(e string) { delete(plain, e) }},
 		}
 	}
 	for i, s := range sets() {

@@ -10,7 +10,11 @@
 //   - workers passes the records of a poll loop to 64 goroutines. It keeps no order, and a crash
 //     can lose records.
 //
-// The last two mark their records, and franz-go commits the marks every 5 s.
+// The last two mark their records, and franz-go commits the marks every 5 s. per-partition counts
+// for the lead, because it keeps the order and loses nothing. But after a crash it repeats the
+// records of up to 5 s, while Parley repeats at most one record of each key.
+//
+// The processor time is that of the whole life of a consumer, and includes that of kfake.
 package kafka
 
 import (
@@ -53,14 +57,15 @@ func BenchmarkSlowHandlers(b *testing.B) {
 		b.Run("handler=1ms/impl="+name, func(b *testing.B) {
 			total := c.measure(b, consume, time.Millisecond)
 			b.ReportMetric(total.records/total.elapsed.Seconds(), "records/s")
+			b.ReportMetric(total.processor.Seconds()*1e6/total.records, "cpu-µs/op")
 		})
 	}
 	run("parley", consumeWithParley)
 	run("per-partition", consumePerPartition)
 }
 
-// The handlers do nothing, so this is the price of order and safe commits. The processor time
-// includes that of kfake. The topic has 100,000 records.
+// The handlers do nothing, so this is the price of tracking and committing each key. The topic has
+// 100,000 records.
 func BenchmarkEmptyHandlers(b *testing.B) {
 	c := startCluster(b, 100_000)
 	run := func(name string, consume consumer) {
@@ -71,7 +76,8 @@ func BenchmarkEmptyHandlers(b *testing.B) {
 		})
 	}
 	run("parley", consumeWithParley)
-	run("workers", consumeWithWorkers)
+	run("per-partition", consumePerPartition)
+	run("workers/without=order and safe commits", consumeWithWorkers)
 }
 
 type cluster struct {

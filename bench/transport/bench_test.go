@@ -16,6 +16,8 @@ import (
 	"testing"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/parley-go/parley/bench/internal/processor"
 )
 
@@ -44,7 +46,7 @@ var impls = []impl{
 const timedEvery = 8
 
 // BenchmarkCall makes calls with bodies of different sizes from one and from many
-// goroutines.
+// goroutines. The callers begin calls for 300 ms, and a run lasts until the last one has ended.
 func BenchmarkCall(b *testing.B) {
 	for _, size := range []int{16, 1 << 10, 64 << 10} {
 		for _, callers := range []int{1, 64, 1024} {
@@ -73,7 +75,8 @@ func BenchmarkMutualTLS(b *testing.B) {
 	}
 }
 
-// BenchmarkSmallBesideBulk times small calls while the same client makes large ones.
+// BenchmarkSmallBesideBulk times small calls while the same client makes large ones. The processor
+// time is that for each MB of the large calls, and includes the small calls of that time.
 func BenchmarkSmallBesideBulk(b *testing.B) {
 	const bulkCallers, bulkSize = 2, 1 << 20
 	for _, i := range impls {
@@ -81,7 +84,7 @@ func BenchmarkSmallBesideBulk(b *testing.B) {
 			do := i.start(b, false)
 			body := bytes.Repeat([]byte{7}, 16)
 			bulk := bytes.Repeat([]byte{8}, bulkSize)
-			warmUp(b, do, bulk)
+			warmUp(b, do, bulk, 10)
 			ctx, cancel := context.WithTimeout(b.Context(), 10*time.Minute)
 			var group sync.WaitGroup
 			var received atomic.Int64
@@ -98,7 +101,7 @@ func BenchmarkSmallBesideBulk(b *testing.B) {
 				})
 			}
 			var samples []time.Duration
-			start := time.Now()
+			start, cpu := time.Now(), processor.Time(b)
 			for b.Loop() {
 				began := time.Now()
 				if _, err := do(ctx, body); err != nil {
@@ -106,7 +109,11 @@ func BenchmarkSmallBesideBulk(b *testing.B) {
 				}
 				samples = append(samples, time.Since(began))
 			}
-			b.ReportMetric(float64(received.Load())/1e6/time.Since(start).Seconds(), "bulk-MB/s")
+			megabytes := float64(received.Load()) / 1e6
+			b.ReportMetric(megabytes/time.Since(start).Seconds(), "bulk-MB/s")
+			if megabytes > 0 { // a single small call can end before the first large one
+				b.ReportMetric(float64((processor.Time(b)-cpu).Microseconds())/megabytes, "cpu-µs/op")
+			}
 			cancel()
 			group.Wait()
 			report(b, samples)
@@ -148,52 +155,78 @@ func BenchmarkOneWay(b *testing.B) {
 	}
 }
 
-// benchmarkCalls makes b.N calls from a number of goroutines and reports the rate and the
-// latencies.
+// benchmarkCalls makes calls from a number of goroutines and reports the rate and the
+// latencies. It measures runs of a fixed time, because a number of calls that package testing
+// chooses can be less than the number of callers.
 func benchmarkCalls(b *testing.B, do call, size, callers int) {
+	runTime := 300 * time.Millisecond
+	if testing.Short() {
+		runTime = 0
+		callers = min(callers, 2)
+	}
 	body := bytes.Repeat([]byte{7}, size)
-	warmUp(b, do, body)
-	var left atomic.Int64
-	left.Store(int64(b.N))
-	samples := make([][]time.Duration, callers)
-	var group sync.WaitGroup
-	var failure sync.Once
+	warmUp(b, do, body, 50)
+	var samples []time.Duration
+	var calls uint64
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	cpu := processor.Time(b)
+	for b.Loop() {
+		latencies, n := callFor(b, do, body, callers, runTime)
+		samples = append(samples, latencies...)
+		calls += n
+	}
+	cpu = processor.Time(b) - cpu
+	runtime.ReadMemStats(&after)
+	b.ReportMetric(0, "ns/op") // would be the duration of a run
+	b.ReportMetric(float64(calls)/b.Elapsed().Seconds(), "calls/s")
+	b.ReportMetric(float64(cpu)/1e3/float64(calls), "cpu-µs/op")
+	b.ReportMetric(float64((after.Mallocs-before.Mallocs)/calls), "allocs/op")
+	b.ReportMetric(float64((after.TotalAlloc-before.TotalAlloc)/calls), "B/op")
+	report(b, samples)
+}
+
+// callFor lets each caller begin calls until runTime has passed, and waits for their end. It returns
+// the latencies of the timed calls, and the number of all calls.
+func callFor(b *testing.B, do call, body []byte, callers int, runTime time.Duration) (latencies []time.Duration, calls uint64) {
 	ctx, cancel := context.WithTimeout(b.Context(), 10*time.Minute)
 	defer cancel()
-	b.ReportAllocs()
-	b.ResetTimer()
-	start, cpu := time.Now(), processor.Time(b)
+	var stopped atomic.Bool
+	time.AfterFunc(runTime, func() { stopped.Store(true) })
+	var total atomic.Uint64
+	samples := make([][]time.Duration, callers)
+	var group errgroup.Group
 	for i := range callers {
-		group.Go(func() {
-			for n := i; left.Add(-1) >= 0; n++ {
-				timed := n%timedEvery == 0
+		group.Go(func() error {
+			n := 0
+			for ; n == 0 || !stopped.Load(); n++ {
+				timed := (i+n)%timedEvery == 0
 				var began time.Time
 				if timed {
 					began = time.Now()
 				}
 				response, err := do(ctx, body)
-				if err != nil || len(response) != size {
-					failure.Do(func() { b.Errorf("got %d bytes and error %v, want %d bytes", len(response), err, size) })
-					return
+				if err != nil || len(response) != len(body) {
+					return fmt.Errorf("got %d bytes and error %v, want %d bytes", len(response), err, len(body))
 				}
 				if timed {
 					samples[i] = append(samples[i], time.Since(began))
 				}
 			}
+			total.Add(uint64(n))
+			return nil
 		})
 	}
-	group.Wait()
-	elapsed := time.Since(start)
-	b.StopTimer()
-	b.ReportMetric(float64((processor.Time(b)-cpu).Nanoseconds())/1e3/float64(b.N), "cpu-µs/op")
-	b.ReportMetric(float64(b.N)/elapsed.Seconds(), "calls/s")
-	report(b, slices.Concat(samples...))
+	if err := group.Wait(); err != nil {
+		b.Fatal(err)
+	}
+	return slices.Concat(samples...), total.Load()
 }
 
 // warmUp makes some calls before the measurement, so that the connection and its buffers
 // exist.
-func warmUp(b *testing.B, do call, body []byte) {
-	for range 100 {
+func warmUp(b *testing.B, do call, body []byte, calls int) {
+	for range calls {
 		response, err := do(b.Context(), body)
 		if err != nil || !bytes.Equal(response, body) {
 			b.Fatalf("got %d bytes and error %v, want an echo of %d bytes", len(response), err, len(body))
