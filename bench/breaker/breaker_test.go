@@ -21,25 +21,27 @@ var errService = errors.New("service failed")
 // compare measures one operation of each implementation, first in one goroutine and then
 // in one for each processor.
 func compare(b *testing.B, condition string, impls map[string]func() error) {
-	for _, impl := range []string{"parley", "gobreaker", "failsafe-executor", "failsafe-direct", "x-sync", "channel"} {
-		op := impls[impl]
-		if op == nil {
-			continue
-		}
-		b.Run(condition+"goroutines=1/impl="+impl, func(b *testing.B) {
-			b.ReportAllocs()
-			for b.Loop() {
-				_ = op()
+	for _, goroutines := range []string{"1", "cpus"} {
+		for _, impl := range []string{"parley", "gobreaker", "failsafe-executor", "failsafe-direct", "x-sync", "channel"} {
+			op := impls[impl]
+			if op == nil {
+				continue
 			}
-		})
-		b.Run(condition+"goroutines=cpus/impl="+impl, func(b *testing.B) {
-			b.ReportAllocs()
-			b.RunParallel(func(pb *testing.PB) {
-				for pb.Next() {
-					_ = op()
+			b.Run(condition+"goroutines="+goroutines+"/impl="+impl, func(b *testing.B) {
+				b.ReportAllocs()
+				if goroutines == "1" {
+					for b.Loop() {
+						_ = op()
+					}
+					return
 				}
+				b.RunParallel(func(pb *testing.PB) {
+					for pb.Next() {
+						_ = op()
+					}
+				})
 			})
-		})
+		}
 	}
 }
 

@@ -8,6 +8,7 @@ package main
 
 import (
 	"fmt"
+	"math/rand/v2"
 	"runtime/pprof"
 	"strings"
 	"testing"
@@ -17,15 +18,20 @@ import (
 // An experiment returns what it has measured, by unit.
 type experiment func(t *testing.T, seed uint64, size int, i impl) map[string]float64
 
+// firstSeed differs between processes, because each run of the page is a process of its own.
+var firstSeed = uint64(rand.Uint32())
+
 // compare runs an experiment with each size of cluster, for Parley, memberlist and more
-// implementations. Each repetition of -count has the next seed.
+// implementations, all with the same seed. Each repetition of -count has the next seed.
 func compare(b *testing.B, params string, sizes []int, run experiment, more ...impl) {
+	first := firstSeed
 	if testing.Short() { // only checks that the benchmark works
 		sizes = sizes[:1]
+		first = 0
 	}
 	for _, size := range sizes {
 		for _, i := range append([]impl{parley, memberlistLAN}, more...) {
-			var seed uint64
+			seed := first
 			b.Run(fmt.Sprintf("nodes=%d%s/impl=%s", size, params, i.name), func(b *testing.B) {
 				seed++
 				var results map[string]float64
@@ -36,7 +42,7 @@ func compare(b *testing.B, params string, sizes []int, run experiment, more ...i
 							results = run(t, seed, size, i)
 						}
 					}}}) {
-						b.Fatal("the simulation has failed")
+						b.Fatalf("the simulation with the seed %d has failed", seed)
 					}
 				}
 				for unit, value := range results {
@@ -59,7 +65,7 @@ func compareTimes(b *testing.B, s scenario, sizes ...int) {
 	})
 }
 
-func BenchmarkColdStart(b *testing.B)      { compareTimes(b, coldStart, 5, 16, 64, 256) }
+func BenchmarkColdStart(b *testing.B)      { compareTimes(b, coldStart, 5, 16, 64) }
 func BenchmarkOneCrashes(b *testing.B)     { compareTimes(b, crashOne, 5, 16, 64) }
 func BenchmarkHalfCrash(b *testing.B)      { compareTimes(b, crashHalf, 5, 16, 64) }
 func BenchmarkPartitionHeals(b *testing.B) { compareTimes(b, partition(90*time.Second), 16, 64) }

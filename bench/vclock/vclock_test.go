@@ -5,7 +5,7 @@
 //
 // The vector clock is compared with a map of counters that is copied for each message. The
 // hybrid clock is compared with a time and a counter behind a mutex. These baselines do not
-// validate their input.
+// validate their input, but they count for the lead.
 package vclock_test
 
 import (
@@ -153,38 +153,46 @@ func (h *lockedHybrid) now() (int64, uint32) {
 	return h.time, h.logical
 }
 
-func BenchmarkHybridNow(b *testing.B) {
-	ours, locked := vclock.NewHybrid(vclock.HybridConfig{}), new(lockedHybrid)
-	for _, impl := range []struct {
-		name string
-		now  func()
-	}{
-		{"parley", func() { ours.Now() }},
-		{"mutex", func() { locked.now() }},
-	} {
-		b.Run("callers=1/impl="+impl.name, func(b *testing.B) {
+// An impl is an operation on one implementation of a clock.
+type impl struct {
+	name string
+	op   func()
+}
+
+// compareCallers measures each implementation, first with one caller and then with one for each
+// processor.
+func compareCallers(b *testing.B, impls []impl) {
+	for _, i := range impls {
+		b.Run("callers=1/impl="+i.name, func(b *testing.B) {
 			for b.Loop() {
-				impl.now()
+				i.op()
 			}
 		})
-		b.Run("callers=many/impl="+impl.name, func(b *testing.B) {
+	}
+	for _, i := range impls {
+		b.Run("callers=many/impl="+i.name, func(b *testing.B) {
 			b.RunParallel(func(pb *testing.PB) {
 				for pb.Next() {
-					impl.now()
+					i.op()
 				}
 			})
 		})
 	}
 }
 
+func BenchmarkHybridNow(b *testing.B) {
+	ours, locked := vclock.NewHybrid(vclock.HybridConfig{}), new(lockedHybrid)
+	compareCallers(b, []impl{
+		{"parley", func() { ours.Now() }},
+		{"mutex", func() { locked.now() }},
+	})
+}
+
 // Send a message and receive an answer.
 func BenchmarkLamport(b *testing.B) {
 	var ours vclock.Lamport
 	var theirs serf.LamportClock
-	for _, impl := range []struct {
-		name           string
-		sendAndReceive func()
-	}{
+	compareCallers(b, []impl{
 		{"parley", func() {
 			if _, err := ours.Observe(ours.Tick()); err != nil {
 				panic(err)
@@ -194,18 +202,5 @@ func BenchmarkLamport(b *testing.B) {
 			theirs.Witness(theirs.Increment())
 			theirs.Increment()
 		}},
-	} {
-		b.Run("callers=1/impl="+impl.name, func(b *testing.B) {
-			for b.Loop() {
-				impl.sendAndReceive()
-			}
-		})
-		b.Run("callers=many/impl="+impl.name, func(b *testing.B) {
-			b.RunParallel(func(pb *testing.PB) {
-				for pb.Next() {
-					impl.sendAndReceive()
-				}
-			})
-		})
-	}
+	})
 }
