@@ -1,21 +1,26 @@
 // Package raft_test compares package raft with other implementations of Raft: three nodes
 // in one process. A command counts when the leader has applied it.
 //
-// In memory, the nodes of etcd, hashicorp and dragonboat exchange structs through
-// channels, while ours exchange bytes through transport/mem. On disk, all of them wait
-// for fdatasync. All have the same timeouts: heartbeats every 50 ms (hashicorp cannot set
-// it, and uses 15 to 30), elections after 150 to 300 ms. Pre-vote and check-quorum are
-// on. The state machine computes a counter and a checksum. The column hashicorp-tuned has
-// batches of up to 1,024 entries and no telemetry.
+// The nodes of Parley exchange bytes through transport/mem. The column etcd also encodes and
+// decodes each message, as a real transport must. In etcd-unencoded, the nodes pass structs
+// through channels, and share one copy of each command. hashicorp and dragonboat do not encode
+// their messages either, but they count for the lead.
+//
+// On disk, all of them wait for fdatasync. All have the same timeouts: heartbeats every 50 ms
+// (hashicorp cannot set it, and uses 15 to 30), elections after 150 to 300 ms. Pre-vote and
+// check-quorum are on. The state machine computes a counter and a checksum. The column
+// hashicorp-tuned has batches of up to 1,024 entries and no telemetry.
 package raft_test
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"runtime"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -58,6 +63,7 @@ type impl struct {
 var impls = []impl{
 	{"parley", startParley, true},
 	{"etcd", startEtcd, true},
+	{"etcd-unencoded/without=encoding", startEtcdUnencoded, true},
 	{"hashicorp", startHashicorp, true},
 	{"hashicorp-tuned", startHashicorpTuned, true},
 	{"dragonboat", startDragonboat, true},
@@ -74,11 +80,14 @@ func (m *machine) apply(command []byte) uint64 {
 }
 
 // BenchmarkPropose has callers on the leader, each of which waits for its command before it
-// proposes the next. The size is that of a command, in bytes. A run lasts one second.
+// proposes the next. The size is that of a command, in bytes. A run lasts half a second.
 func BenchmarkPropose(b *testing.B) {
 	for _, store := range []string{"memory", "disk"} {
 		for _, size := range []int{16, 1 << 10} {
 			for _, callers := range []int{1, 64, 1024} {
+				if size > 16 && callers == 1 {
+					continue // a single caller waits for the round trip, whatever the size
+				}
 				for _, i := range impls {
 					b.Run(fmt.Sprintf("store=%s/size=%d/callers=%d/impl=%s", store, size, callers, i.name), func(b *testing.B) {
 						propose(b, i, store == "disk", size, callers)
@@ -92,12 +101,12 @@ func BenchmarkPropose(b *testing.B) {
 // propose measures runs of a fixed time. A number of commands that package testing chooses can be so
 // small that one pause decides the result. The processor time is that of the whole process.
 func propose(b *testing.B, i impl, disk bool, size, callers int) {
-	runTime := time.Second
+	runTime := 500 * time.Millisecond
 	if testing.Short() {
 		runTime = 10 * time.Millisecond
 	}
 	c := start(b, i, disk)
-	proposeFor(b, c, runTime/5, size, callers) // warms up
+	proposeFor(b, c, runTime/10, size, callers) // warms up
 	runtime.GC()
 	var latencies []time.Duration
 	var before, after runtime.MemStats
@@ -154,11 +163,14 @@ func proposeFor(b *testing.B, c cluster, runTime time.Duration, size, callers in
 }
 
 // BenchmarkFailover measures the time from the end of a leader to the next command that
-// is applied.
+// is applied. A run is the mean of two failovers.
 func BenchmarkFailover(b *testing.B) {
 	for _, i := range impls {
+		if strings.HasPrefix(i.name, "etcd-unencoded") {
+			continue // it has the timers of etcd
+		}
 		b.Run("store=memory/impl="+i.name, func(b *testing.B) {
-			atLeast := 5
+			atLeast := 2
 			if testing.Short() {
 				atLeast = 1
 			}
@@ -166,7 +178,7 @@ func BenchmarkFailover(b *testing.B) {
 			n := 0
 			for b.Loop() {
 				for range atLeast {
-					total += failover(b, i, n)
+					total += failover(b, i)
 					n++
 				}
 			}
@@ -176,7 +188,7 @@ func BenchmarkFailover(b *testing.B) {
 	}
 }
 
-func failover(b *testing.B, i impl, n int) time.Duration {
+func failover(b *testing.B, i impl) time.Duration {
 	c, err := i.start(timing)
 	if err != nil {
 		b.Fatal(err)
@@ -189,7 +201,9 @@ func failover(b *testing.B, i impl, n int) time.Duration {
 			b.Fatal(err)
 		}
 	}
-	time.Sleep(time.Duration(n*37%97) * time.Millisecond) // so that the time since the last heartbeat varies
+	if !testing.Short() {
+		time.Sleep(rand.N(timing.heartbeat)) // so that the time since the last heartbeat varies
+	}
 	began := time.Now()
 	c.KillLeader()
 	if err := c.Propose(ctx, []byte("after")); err != nil {
