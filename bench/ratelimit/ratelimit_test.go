@@ -53,16 +53,16 @@ func BenchmarkDenied(b *testing.B) {
 	compare(b, impls)
 }
 
-// BenchmarkAccuracy counts how many events each limiter allows in 300 ms, if goroutines ask
+// BenchmarkAccuracy counts how many events each limiter allows in 200 ms, if goroutines ask
 // as fast as possible. %off is how far this is from limit * time, and %over is how far it is above.
-// A difference of less than one event does not count.
+// One event more or less does not count, because it can be due just as the run ends.
 //
 // Limiters with a burst have one of a tenth of a second, and begin with an empty bucket. So they can
 // catch up if the operating system interrupts the goroutines. go.uber.org/ratelimit and failsafe-go
 // have no burst: on a busy machine, such interruptions are a part of their error. go-limiter has
 // fixed windows of a tenth of a second.
 func BenchmarkAccuracy(b *testing.B) {
-	duration := 300 * time.Millisecond
+	duration := 200 * time.Millisecond
 	if testing.Short() {
 		duration = 20 * time.Millisecond
 	}
@@ -79,7 +79,7 @@ func BenchmarkAccuracy(b *testing.B) {
 						}
 						n, took := countAllowed(allow[impl], began, goroutines, duration)
 						ideal := float64(perSecond) * took.Seconds()
-						over, under := max(0, n-math.Ceil(ideal)), max(0, math.Floor(ideal)-n)
+						over, under := max(0, n-math.Floor(ideal)-1), max(0, math.Floor(ideal)-1-n)
 						b.ReportMetric(100*(over+under)/ideal, "%off")
 						b.ReportMetric(100*over/ideal, "%over")
 						b.ReportMetric(0, "ns/op") // would be the duration of the test
@@ -146,28 +146,40 @@ func BenchmarkMillionKeys(b *testing.B) {
 		limiters = append(limiters, filled{impl, allow, (after - before) / float64(count)})
 		before = after
 	}
-	for _, l := range limiters {
-		b.Run("goroutines=1/impl="+l.name, func(b *testing.B) {
-			b.ReportAllocs()
-			random := rand.New(rand.NewPCG(1, 2))
-			for b.Loop() {
-				l.allow(keys[random.IntN(count)])
-			}
-			b.ReportMetric(l.bytesPerKey, "B/key")
-		})
+	for _, row := range []struct {
+		name       string
+		goroutines int
+	}{{"1", 1}, {"cpus", runtime.GOMAXPROCS(0)}} {
+		for _, l := range limiters {
+			b.Run("goroutines="+row.name+"/impl="+l.name, func(b *testing.B) {
+				takeRandomKeys(b, row.goroutines, l.allow, keys)
+				b.ReportMetric(l.bytesPerKey, "B/key")
+			})
+		}
 	}
-	for _, l := range limiters {
-		b.Run("goroutines=cpus/impl="+l.name, func(b *testing.B) {
-			b.ReportAllocs()
-			b.RunParallel(func(pb *testing.PB) {
-				random := rand.New(rand.NewPCG(1, rand.Uint64()))
-				for pb.Next() {
-					l.allow(keys[random.IntN(count)])
+}
+
+// takeRandomKeys measures allow in rounds. b.RunParallel would collect the garbage several
+// times, which takes seconds with so many keys.
+func takeRandomKeys(b *testing.B, goroutines int, allow func(string) bool, keys []string) {
+	callsInRound := len(keys) / 20
+	for b.Loop() {
+		var left atomic.Int64
+		left.Store(int64(callsInRound))
+		var wg sync.WaitGroup
+		for range goroutines {
+			wg.Go(func() {
+				const batch = 100
+				for left.Add(-batch) >= 0 {
+					for range batch {
+						allow(keys[rand.IntN(len(keys))])
+					}
 				}
 			})
-			b.ReportMetric(l.bytesPerKey, "B/key")
-		})
+		}
+		wg.Wait()
 	}
+	b.ReportMetric(float64(b.Elapsed())/float64(b.N*callsInRound), "ns/op")
 }
 
 // BenchmarkNewKeys takes tokens of new keys. Each call evicts another key, because all remembered

@@ -46,7 +46,7 @@ var impls = []impl{
 const timedEvery = 8
 
 // BenchmarkCall makes calls with bodies of different sizes from one and from many
-// goroutines. The callers begin calls for 300 ms, and a run lasts until the last one has ended.
+// goroutines. The callers begin calls for 250 ms, and a run lasts until the last one has ended.
 func BenchmarkCall(b *testing.B) {
 	for _, size := range []int{16, 1 << 10, 64 << 10} {
 		for _, callers := range []int{1, 64, 1024} {
@@ -159,12 +159,13 @@ func BenchmarkOneWay(b *testing.B) {
 // latencies. It measures runs of a fixed time, because a number of calls that package testing
 // chooses can be less than the number of callers.
 func benchmarkCalls(b *testing.B, do call, size, callers int) {
-	runTime := 300 * time.Millisecond
+	runTime := 250 * time.Millisecond
 	if testing.Short() {
 		runTime = 0
 		callers = min(callers, 2)
 	}
 	body := bytes.Repeat([]byte{7}, size)
+	callFor(b, do, body, callers, runTime/10) // dRPC opens a connection for each caller
 	warmUp(b, do, body, 50)
 	var samples []time.Duration
 	var calls uint64
