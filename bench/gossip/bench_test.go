@@ -68,7 +68,7 @@ func compareTimes(b *testing.B, s scenario, sizes ...int) {
 func BenchmarkColdStart(b *testing.B)      { compareTimes(b, coldStart, 5, 16, 64) }
 func BenchmarkOneCrashes(b *testing.B)     { compareTimes(b, crashOne, 5, 16, 64) }
 func BenchmarkHalfCrash(b *testing.B)      { compareTimes(b, crashHalf, 5, 16, 64) }
-func BenchmarkPartitionHeals(b *testing.B) { compareTimes(b, partition(90*time.Second), 16, 64) }
+func BenchmarkPartitionHeals(b *testing.B) { compareTimes(b, partition(90*time.Second), 16) }
 
 // BenchmarkQuiet measures what one node costs while nothing happens.
 func BenchmarkQuiet(b *testing.B) {
@@ -105,10 +105,12 @@ func goroutinesIn(importPath string) (count int) {
 }
 
 // BenchmarkLifeguard is a small version of the experiment of the Lifeguard paper. It counts the reports
-// that a healthy node has failed. The column swim is memberlist without its Lifeguard extensions.
+// that a healthy node has failed. In three clusters, two nodes are blocked again and again for 2, 8 or
+// 32 s, with pauses of 250 ms. The column swim is memberlist without its Lifeguard extensions.
 func BenchmarkLifeguard(b *testing.B) {
 	compare(b, "", []int{8}, func(t *testing.T, seed uint64, size int, i impl) map[string]float64 {
-		settings := anomalies(size)
+		const blocked, pause = 2, 250 * time.Millisecond
+		settings := []anomaly{{blocked, 2 * time.Second, pause}, {blocked, 8 * time.Second, pause}, {blocked, 32 * time.Second, pause}}
 		if testing.Short() {
 			settings = settings[:1]
 		}
