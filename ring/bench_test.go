@@ -68,6 +68,22 @@ func BenchmarkAddAndRemove(b *testing.B) {
 	})
 }
 
+func BenchmarkSet(b *testing.B) {
+	for _, n := range []int{4, 1000} {
+		for _, replaced := range []int{1, n / 2, n - 1, n} {
+			all := makeNodes(n + replaced)
+			r := newRing(b, all[:n]...)
+			b.Run(fmt.Sprintf("nodes=%d/replaced=%d", n, replaced), func(b *testing.B) {
+				for i := 1; b.Loop(); i++ {
+					if err := r.Set(all[i%2*replaced:][:n]...); err != nil {
+						b.Fatal(err)
+					}
+				}
+			})
+		}
+	}
+}
+
 func BenchmarkDiff(b *testing.B) {
 	before, after := newRing(b, makeNodes(1000)...), newRing(b, makeNodes(1001)...)
 	for b.Loop() {
