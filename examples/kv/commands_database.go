@@ -11,12 +11,20 @@ import (
 // The commands about all keys. FLUSHDB needs -mode cp.
 
 func (c *commands) dbSize(r *request) error {
-	keys, _, err := r.store.Keys(r.ctx, "", 0, math.MaxInt)
+	count, err := r.countKeys()
 	if err != nil {
 		return err
 	}
-	r.replyInteger(int64(len(keys)))
+	r.replyInteger(int64(count))
 	return nil
+}
+
+func (r *request) countKeys() (int, error) {
+	if s, ok := r.store.(*quorumStore); ok {
+		return s.countKeys(r.client.ctx)
+	}
+	keys, _, err := r.store.Keys(r.ctx, "", 0, math.MaxInt)
+	return len(keys), err
 }
 
 func (c *commands) keys(r *request) error {
@@ -115,6 +123,9 @@ func literalPrefix(pattern []byte) string {
 func matchingKeys(keys []string, pattern []byte) (matching []string, err error) {
 	if len(pattern) > maxKey {
 		return nil, replyError(fmt.Sprintf("ERR a pattern has at most %d bytes, this one has %d", maxKey, len(pattern)))
+	}
+	if string(pattern) == "*" {
+		return keys, nil
 	}
 	converted := escapeForPathMatch(string(pattern))
 	for _, key := range keys {

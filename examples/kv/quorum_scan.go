@@ -2,11 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"math/rand/v2"
-	"slices"
 	"sync"
-
-	"golang.org/x/sync/errgroup"
 
 	"github.com/parley-go/parley/quorum"
 )
@@ -20,10 +18,7 @@ func (s *quorumStore) Keys(ctx context.Context, prefix string, from uint64, coun
 	for r := (quorum.Range{Prefix: prefix, After: after}); ; {
 		r.Limit = min(count, quorum.MaxList)
 		var page []string
-		if page, r.After, err = s.store.List(ctx, r); err != nil {
-			return nil, 0, explainTimeout(ctx, noQuorum(err), len(keys))
-		}
-		if page, err = s.withoutExpired(ctx, page); err != nil {
+		if page, r.After, err = s.listPage(ctx, r); err != nil {
 			return nil, 0, explainTimeout(ctx, err, len(keys))
 		}
 		if keys = append(keys, page...); r.After == "" {
@@ -35,22 +30,33 @@ func (s *quorumStore) Keys(ctx context.Context, prefix string, from uint64, coun
 	}
 }
 
-// withoutExpired reads the keys, because the store does not know the time of expiry of those that
-// were written while a member ran release 2.
-func (s *quorumStore) withoutExpired(ctx context.Context, keys []string) ([]string, error) {
-	var reads errgroup.Group
-	reads.SetLimit(concurrentKeys)
-	for i, key := range keys {
-		reads.Go(func() error {
-			it, err := s.get(ctx, []byte(key), quorum.Read{})
-			if it == nil {
-				keys[i] = ""
-			}
-			return err
-		})
+// countKeys keeps only one page of keys, so ctx needs no deadline. The store applies -timeout to
+// each of its requests.
+func (s *quorumStore) countKeys(ctx context.Context) (count int, err error) {
+	for after := ""; ; {
+		var page []string
+		page, after, err = s.listPage(ctx, quorum.Range{After: after})
+		if err != nil {
+			return 0, err
+		}
+		count += len(page)
+		if after == "" {
+			return count, nil
+		}
 	}
-	err := reads.Wait()
-	return slices.DeleteFunc(keys, func(key string) bool { return key == "" }), err
+}
+
+// listPage looks at the values, because the store does not know the time of expiry of those that
+// were written while a member ran release 2.
+func (s *quorumStore) listPage(ctx context.Context, r quorum.Range) (keys []string, next string, err error) {
+	keys, next, err = s.store.ListFunc(ctx, r, func(_ string, value []byte) (bool, error) {
+		it, err := decodeItem(value)
+		return err == nil && !it.expired(s.Now()), err
+	})
+	if _, isUnreadable := errors.AsType[unreadableError](err); isUnreadable {
+		return nil, "", err
+	}
+	return keys, next, noQuorum(err)
 }
 
 // cursors has the keys that the cursors of SCAN stand for, because Redis clients take only

@@ -1,11 +1,13 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
@@ -56,6 +58,61 @@ func TestQuorumKeysExpireInTheStore(t *testing.T) {
 	value, err = store.Get(t.Context(), "expired")
 	require.NoError(t, err)
 	require.Empty(t, value.Siblings)
+}
+
+// The store does not know when the values expire that were written beside a member of release 2.
+func TestQuorumScanLeavesOutExpiredValuesOfRelease2(t *testing.T) {
+	for _, names := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c"}, {"a", "b", "c", "d", "e"}} {
+		synctest.Test(t, func(t *testing.T) {
+			stores, _ := startDamageableStores(t, names)
+			put := func(key string, value []byte) {
+				_, err := stores[0].store.Put(t.Context(), key, value, quorum.Version{})
+				require.NoError(t, err)
+				synctest.Wait()
+			}
+			requireReply := func(want string, words ...string) {
+				for _, store := range stores {
+					require.Contains(t, executeAs(t.Context(), newCommands(store, nil), &client{ctx: t.Context()}, words...), want)
+				}
+			}
+			for key, expires := range map[string]int64{"past": 1, "soon": time.Now().Add(time.Second).UnixMilli(), "never": 0} {
+				value, err := cbor.Marshal(item{Value: []byte("v"), Expires: expires})
+				require.NoError(t, err)
+				put(key, value)
+			}
+			requireReply(":2\r\n", "DBSIZE")
+			time.Sleep(2 * time.Second)
+			requireReply(":1\r\n", "DBSIZE")
+			requireReply("*1\r\n$5\r\nnever\r\n", "KEYS", "*")
+			requireReply("*1\r\n$5\r\nnever\r\n", "SCAN", "0")
+			put("unreadable", []byte{0xff})
+			requireReply("-ERR the value needs a newer kv", "DBSIZE")
+		})
+	}
+}
+
+func TestQuorumDBSIZEOutlastsTheTimeoutButNotTheServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stores, _ := startDamageableStores(t, []string{"a"})
+		const keys = quorum.MaxList + 1
+		for i := range keys {
+			require.NoError(t, stores[0].put(t.Context(), strconv.Itoa(i), item{}))
+		}
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		commands := newCommands(stores[0], nil)
+		require.Equal(t, fmt.Sprintf(":%d\r\n", keys), executeAs(ended, commands, &client{ctx: t.Context()}, "DBSIZE"))
+		require.Contains(t, executeAs(t.Context(), commands, &client{ctx: ended}, "DBSIZE"), "context canceled")
+	})
+}
+
+func TestQuorumDBSIZEFailsWithoutAQuorum(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stores, _ := startDamageableStores(t, []string{"a", "b", "c"})
+		require.NoError(t, stores[1].store.Close())
+		require.NoError(t, stores[2].store.Close())
+		require.Regexp(t, "^-NOQUORUM ", executeAs(t.Context(), newCommands(stores[0], nil), &client{ctx: t.Context()}, "DBSIZE"))
+	})
 }
 
 func TestALongScanDisplacesNoOtherCursor(t *testing.T) {

@@ -184,6 +184,10 @@ func (s *quorumStore) getStored(ctx context.Context, key []byte, read quorum.Rea
 	if !found {
 		return nil, nil
 	}
+	return decodeItem(data)
+}
+
+func decodeItem(data []byte) (*item, error) {
 	var it item
 	if err := cbor.Unmarshal(data, &it); err != nil {
 		return nil, unreadableError{fmt.Errorf("the value needs a newer kv: %w", err)}
