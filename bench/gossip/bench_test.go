@@ -112,7 +112,7 @@ func BenchmarkLifeguard(b *testing.B) {
 		const blocked, pause = 2, 250 * time.Millisecond
 		settings := []anomaly{{blocked, 2 * time.Second, pause}, {blocked, 8 * time.Second, pause}, {blocked, 32 * time.Second, pause}}
 		if testing.Short() {
-			settings = settings[:1]
+			settings = anomalies(size)[:1] // is simulated sooner
 		}
 		failures := lifeguard(t, seed, size, i, settings)
 		return map[string]float64{"false-failures": float64(failures.all), "false-failures-at-healthy-nodes": float64(failures.atHealthy)}
