@@ -68,7 +68,7 @@ func compareTimes(b *testing.B, s scenario, sizes ...int) {
 func BenchmarkColdStart(b *testing.B)      { compareTimes(b, coldStart, 5, 16, 64) }
 func BenchmarkOneCrashes(b *testing.B)     { compareTimes(b, crashOne, 5, 16, 64) }
 func BenchmarkHalfCrash(b *testing.B)      { compareTimes(b, crashHalf, 5, 16, 64) }
-func BenchmarkPartitionHeals(b *testing.B) { compareTimes(b, partition(90*time.Second), 16) }
+func BenchmarkPartitionHeals(b *testing.B) { compareTimes(b, partition(90*time.Second), 16, 64) }
 
 // BenchmarkQuiet measures what one node costs while nothing happens.
 func BenchmarkQuiet(b *testing.B) {

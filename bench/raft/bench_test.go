@@ -85,9 +85,6 @@ func BenchmarkPropose(b *testing.B) {
 	for _, store := range []string{"memory", "disk"} {
 		for _, size := range []int{16, 1 << 10} {
 			for _, callers := range []int{1, 64, 1024} {
-				if size > 16 && callers == 1 {
-					continue // a single caller waits for the round trip, whatever the size
-				}
 				for _, i := range impls {
 					b.Run(fmt.Sprintf("store=%s/size=%d/callers=%d/impl=%s", store, size, callers, i.name), func(b *testing.B) {
 						propose(b, i, store == "disk", size, callers)
