@@ -151,6 +151,8 @@ type client struct {
 
 	transaction *transaction      // from MULTI until EXEC or DISCARD
 	watched     map[string]uint64 // from WATCH: keys, and item.Index of each
+
+	running request // the memory for commands.execute
 }
 
 // A request is one command of a client.
@@ -166,7 +168,9 @@ type request struct {
 // execute executes a command and returns the reply. The first argument is the name of the
 // command.
 func (c *commands) execute(ctx context.Context, client *client, args [][]byte) []byte {
-	r := &request{ctx: ctx, store: cmp.Or(client.store, c.store), now: c.store.Now(), client: client}
+	r := &client.running
+	*r = request{ctx: ctx, store: cmp.Or(client.store, c.store), now: c.store.Now(), client: client}
+	defer func() { *r = request{} }() // so that an idle client keeps no arguments and no reply
 	command, args, err := findCommand(c.byName, "", args)
 	if client.rejectNext {
 		client.rejectNext, err = false, errNoTracking

@@ -11,12 +11,16 @@ import (
 type batcher struct {
 	propose func(ctx context.Context, updates []update) ([]result, error)
 
-	mu   sync.Mutex
-	open *batch // accepts more updates; nil if there is none
+	mu    sync.Mutex
+	open  *batch    // accepts more updates; nil if there is none
+	spare sync.Pool // of *batchMemory
 }
 
+// batchMemory has room for the updates of a batch. propose must keep no reference to it.
+type batchMemory [maxBatchUpdates]update
+
 type batch struct {
-	updates []update
+	updates []update      // in a batchMemory, until done
 	done    chan struct{} // closed when results and err are set
 	results []result
 	err     error
@@ -45,6 +49,8 @@ func (q *batcher) update(ctx context.Context, updates []update) ([]result, error
 		q.seal(b)
 		b.results, b.err = q.propose(ctx, b.updates)
 		close(b.done)
+		clear(b.updates)
+		q.spare.Put((*batchMemory)(b.updates[:maxBatchUpdates]))
 	}
 	<-b.done
 	if b.err != nil {
@@ -58,7 +64,11 @@ func (q *batcher) add(u update) (b *batch, position int) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.open == nil || len(q.open.updates) == maxBatchUpdates {
-		q.open = &batch{done: make(chan struct{})}
+		memory, ok := q.spare.Get().(*batchMemory)
+		if !ok {
+			memory = new(batchMemory)
+		}
+		q.open = &batch{updates: memory[:0], done: make(chan struct{})}
 	}
 	q.open.updates = append(q.open.updates, u)
 	return q.open, len(q.open.updates) - 1

@@ -52,7 +52,7 @@ func (m *stateMachine) Restore(r io.Reader) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.items, m.sweepFrom = next.items, 0
+	m.items, m.mayExpire, m.sweepFrom = next.items, next.mayExpire, 0
 	if next.logTime > 0 {
 		m.setLogTime(next.logTime)
 	}

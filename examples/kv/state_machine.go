@@ -24,7 +24,9 @@ type stateMachine struct {
 	items     btree.Map[uint64, bucket] // by hashKey; expired ones too, until deleteExpired finds them
 	logTime   int64                     // Unix time in milliseconds; 0 before the first entry
 	sweepFrom uint64                    // where deleteExpired continues
+	mayExpire bool                      // an item has had a time of expiry, so deleteExpired may find one
 	decoded   logEntry                  // the latest entry; Apply uses its memory again
+	results   []result                  // of the latest entry, likewise
 
 	// Between two entries, the node estimates the time of the log. It adds the time since
 	// estimatedAt to the field estimate. This uses the monotonic clock, so a node with a wrong
@@ -102,6 +104,7 @@ func (m *stateMachine) setItem(key []byte, it *item) {
 	b = slices.DeleteFunc(slices.Clone(b), func(k keyedItem) bool { return bytes.Equal(k.Key, key) })
 	if it != nil {
 		b = append(b, keyedItem{Key: key, Item: *it})
+		m.mayExpire = m.mayExpire || it.Expires != 0
 	}
 	if len(b) == 0 {
 		m.items.Delete(hash)
@@ -161,17 +164,20 @@ func (m *stateMachine) Apply(commands []raft.Command) error {
 		if commands[i].Result, err = encodeResults(m.applyEntry(entry, commands[i].Index), len(entry.Updates)); err != nil {
 			return fmt.Errorf("encoding a result: %w", err)
 		}
+		clear(m.results) // they refer to old values
 	}
 	m.deleteExpired()
 	return nil
 }
 
-// applyEntry returns the results of all updates, or fewer if a watched key has changed.
+// applyEntry returns the results of all updates, or fewer if a watched key has changed. They
+// are valid until the next call.
 func (m *stateMachine) applyEntry(entry *logEntry, index uint64) []result {
 	if entry.Time > m.logTime {
 		m.setLogTime(entry.Time)
 	}
-	results := make([]result, len(entry.Updates))
+	m.results = append(m.results[:0], make([]result, len(entry.Updates))...)
+	results := m.results
 	size := 0 // of the old values in results
 	for i, u := range entry.Updates {
 		old := m.item(u.Key)
@@ -216,6 +222,9 @@ func (m *stateMachine) applyEntry(entry *logEntry, index uint64) []result {
 // deleteExpired frees the memory of expired items. Each call looks at a small part of the
 // keys, and the next call continues there.
 func (m *stateMachine) deleteExpired() {
+	if !m.mayExpire {
+		return
+	}
 	var expired [][]byte
 	m.sweepFrom = m.scan(m.sweepFrom, 10+m.items.Len()/4096, func(k *keyedItem) {
 		if k.Item.expired(time.UnixMilli(m.logTime)) {

@@ -219,10 +219,13 @@ func TestExpiredItemsAreDeleted(t *testing.T) {
 		u.Expires = 2000
 		apply(t, m, 1000, u)
 	}
-	for range 5000/10 + 1 {
-		apply(t, m, 2000)
+	apply(t, m, 1000, setKey("stays", "v"))
+	for _, m := range []*stateMachine{m, restored(t, snapshot(t, m))} {
+		for range 5000/10 + 1 {
+			apply(t, m, 2000)
+		}
+		require.Equal(t, 1, m.items.Len())
 	}
-	require.Zero(t, m.items.Len())
 }
 
 func TestDamagedLogAndSnapshot(t *testing.T) {

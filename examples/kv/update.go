@@ -134,6 +134,12 @@ func checkKey(key []byte) error {
 // apply returns the new item of the key, given the old one. Both are nil if the key does
 // not exist. apply does not change old.
 func (u update) apply(old *item) (*item, result) {
+	return u.applyIn(new(item), old)
+}
+
+// applyIn is like apply, with an empty item as the memory for the new one. The compiler inlines
+// apply, so that item can be on the stack of the caller.
+func (u update) applyIn(it, old *item) (*item, result) {
 	var r result
 	if u.ReturnOld {
 		r.Old = old
@@ -141,9 +147,8 @@ func (u update) apply(old *item) (*item, result) {
 	if !u.conditionHolds(old) {
 		return old, r
 	}
-	var it item
 	if old != nil {
-		it = *old
+		*it = *old
 	}
 	switch u.Operation {
 	case opGet:
@@ -181,7 +186,7 @@ func (u update) apply(old *item) (*item, result) {
 		return old, result{Error: r.Error}
 	}
 	r.Done = true
-	return &it, r
+	return it, r
 }
 
 func (u update) conditionHolds(old *item) bool {
