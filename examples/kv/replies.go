@@ -19,6 +19,7 @@ const shortWrite = time.Millisecond
 // goroutine may call Write and wait.
 type replyWriter struct {
 	conn    net.Conn
+	direct  *directWriter       // for conn
 	timeout time.Duration       // for a client that neither takes a reply nor sends a command
 	room    *semaphore.Weighted // bytes, for the queues of all clients
 	sending sync.WaitGroup
@@ -36,6 +37,9 @@ func (w *replyWriter) Write(p []byte) (int, error) {
 	}
 	rest := p
 	if queued == 0 {
+		if rest = w.direct.write(rest); len(rest) == 0 {
+			return len(p), nil
+		}
 		rest, err = w.send(rest, shortWrite)
 		if !errors.Is(err, os.ErrDeadlineExceeded) {
 			return len(p) - len(rest), err
@@ -76,6 +80,7 @@ func (w *replyWriter) send(p []byte, timeout time.Duration) (rest []byte, err er
 		return p, err
 	}
 	n, err := w.conn.Write(p)
+	_ = w.conn.SetWriteDeadline(time.Time{}) // for directWriter; fails only if conn is closed
 	return p[n:], err
 }
 

@@ -123,7 +123,7 @@ func (s *server) serveClient(conn *connection, client *client) {
 		conn: conn, reading: s.reading, executed: &s.executed,
 		deadline: commandDeadline{parent: s.ctx, timeout: s.config.commandTimeout},
 		pipeline: pipeline{commands: s.commands, client: client},
-		writer:   replyWriter{conn: conn.Conn, timeout: s.config.writeTimeout, room: s.replyRoom},
+		writer:   replyWriter{conn: conn.Conn, direct: newDirectWriter(conn.Conn), timeout: s.config.writeTimeout, room: s.replyRoom},
 	}
 	c.serve()
 }
