@@ -27,7 +27,9 @@ type entryCache struct {
 }
 
 const (
-	slotsPerSet = 16
+	// Keys spread unevenly, so some sets overflow before the cache is full. With a million keys in
+	// the default cache, sets of 16 slots would lack 3.5% of them, and sets of 64 lack 0.5%.
+	slotsPerSet = 64
 	setBytes    = int(unsafe.Sizeof(entrySet{}))
 )
 

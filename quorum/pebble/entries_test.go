@@ -55,3 +55,20 @@ func TestTheCacheDropsAnEntryThatAWriteHasOvertaken(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, written, e)
 }
+
+func TestTheCacheKeepsNearlyAllKeysWithTheDefaultBytesForEach(t *testing.T) {
+	const keys, share = 50_000, 20 // of a million keys, and of the default size
+	bytes, _ := Config{}.splitCache()
+	c := newEntryCache(bytes / share)
+	for i := range keys {
+		c.set(key(i), hashtree.Entry{Key: key(i)})
+	}
+	missing := 0
+	for i := range keys {
+		if _, known := c.find(c.locate(key(i))); !known {
+			missing++
+		}
+	}
+	require.Less(t, missing, keys*15/1000)
+	require.NoError(t, c.free())
+}
