@@ -3,128 +3,60 @@ package quorum
 import (
 	"context"
 	"slices"
+	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/parley-go/parley/quorum/internal/hashtree"
 	"github.com/parley-go/parley/quorum/internal/parallel"
 )
 
 const (
-	maxListReads  = 64        // that ListFunc has in progress
-	maxChunkKeys  = 256       // whose records ListFunc takes from the Storage at a time
-	maxChunkBytes = 256 << 10 // of their values, without the last one
-
-	// ListFunc waits for its own Storage about as long as it takes to read the keys from their owners.
-	ownRecordsDelay       = time.Millisecond
-	ownRecordsDelayPerKey = 50 * time.Microsecond
+	maxListReads   = 64      // that ListFunc has in progress
+	maxListedBytes = 4 << 20 // of the values that ListFunc keeps from the page of its own node
 )
 
-// ListFunc is like [Store.List], but returns only the keys for whose value keep reports true. It is
-// faster than a Get of each key, because it takes a value from this node if the owners have listed
-// the same record.
+// ListFunc is like [Store.List], but returns only the keys for whose value keep reports true.
 //
-// keep may be called concurrently, and must not modify the value.
+// With the Storage of package pebble, it is several times faster than a Get of each key. A node has
+// read its records to list them, and uses those that the other owners have listed too. ListFunc gets
+// all other values as [Store.Get] does.
+//
+// keep runs on other goroutines, several at a time, and must not modify the value. All its calls have
+// returned when ListFunc returns.
 //
 // Errors: those of List and of keep.
 func (s *Store) ListFunc(ctx context.Context, r Range, keep func(key string, value []byte) (bool, error)) (keys []string, next string, err error) {
-	entries, next, err := s.listEntries(ctx, r, s.wallClock.now)
+	own := &listedValues{index: s.records.index}
+	entries, next, err := s.listEntries(ctx, r, s.wallClock.now, own.listKeys)
 	if err != nil {
 		return nil, "", err
 	}
 	entries = slices.DeleteFunc(entries, func(e hashtree.Entry) bool { return e.Key == "" })
-	seen := make([]bool, len(entries))
-	visit := func(i int, value []byte, hasValue bool) (err error) {
-		seen[i] = true
-		if hasValue {
-			hasValue, err = keep(entries[i].Key, value)
+	err = s.forEachEntry(entries, func(e *hashtree.Entry) error {
+		value, wanted, err := s.valueOf(ctx, *e, own)
+		if wanted {
+			wanted, err = keep(e.Key, value)
 		}
-		if !hasValue {
-			entries[i] = hashtree.Entry{}
+		if !wanted {
+			e.Key = ""
 		}
 		return err
-	}
-	if err := s.visitOwnValues(ctx, entries, visit); err != nil {
-		return nil, "", err
-	}
-	var others []int
-	for i := range entries {
-		if !seen[i] {
-			others = append(others, i)
-		}
-	}
-	if err := s.visitValuesOfOwners(ctx, entries, others, visit); err != nil {
+	})
+	if err != nil {
 		return nil, "", err
 	}
 	return keysOf(entries), next, nil
 }
 
-// A valueVisitor gets the value of the entry at a position.
-type valueVisitor func(i int, value []byte, hasValue bool) error
-
-// visitOwnValues visits the entries whose digest is that of a record of this node. It leaves out
-// the remaining ones if the Storage fails or is slow, because the other owners can answer for them.
-func (s *Store) visitOwnValues(ctx context.Context, entries []hashtree.Entry, visit valueVisitor) error {
-	v := s.state.load().View()
-	positions := make([]int, 0, len(entries))
-	keys := make([]string, 0, len(entries))
-	for i, e := range entries {
-		if e.Digest != 0 && v.Owns(e.Key) {
-			positions = append(positions, i)
-			keys = append(keys, e.Key)
-		}
-	}
-	if len(keys) == 0 {
-		return nil
-	}
-	if err := s.begin(ctx); err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, ownRecordsDelay+time.Duration(len(keys))*ownRecordsDelayPerKey)
-	defer cancel()
-	chunks := make(chan []Record)
-	go func() {
-		defer s.wg.Done()
-		defer close(chunks)
-		s.records.sendChunks(ctx, keys, chunks)
-	}()
-	for {
-		var chunk []Record
-		select {
-		case chunk = <-chunks:
-		case <-ctx.Done():
-		}
-		if len(chunk) == 0 {
-			return nil
-		}
-		for j, record := range chunk {
-			i := positions[j]
-			if digestOf(entries[i].Key, record) != entries[i].Digest {
-				continue
-			}
-			if err := visit(i, record.Value, true); err != nil {
-				return err
-			}
-		}
-		positions = positions[len(chunk):]
-	}
-}
-
-// visitValuesOfOwners reads the entries at some positions. It begins no further read after an error.
-func (s *Store) visitValuesOfOwners(ctx context.Context, entries []hashtree.Entry, positions []int, visit valueVisitor) error {
-	read := Read{R: max(s.config.R, s.readOfAllWrites().R)}
-	first := positions[:min(len(positions), maxListReads)]
+// forEachEntry has at most maxListReads calls of f in progress. It begins no further one after an error.
+func (s *Store) forEachEntry(entries []hashtree.Entry, f func(*hashtree.Entry) error) error {
+	workers := make([]struct{}, min(len(entries), maxListReads))
 	var taken atomic.Int64
-	taken.Store(int64(len(first)))
-	return parallel.EachInOrder(s.order, first, func(j, _ int) error {
-		for ; j < len(positions); j = int(taken.Add(1)) - 1 {
-			value, err := s.Get(ctx, entries[positions[j]].Key, read)
-			if err == nil {
-				newest, ok := value.Newest()
-				err = visit(positions[j], newest, ok)
-			}
-			if err != nil {
-				taken.Store(int64(len(positions)))
+	taken.Store(int64(len(workers)))
+	return parallel.EachInOrder(s.order, workers, func(i int, _ struct{}) error {
+		for ; i < len(entries); i = int(taken.Add(1)) - 1 {
+			if err := f(&entries[i]); err != nil {
+				taken.Store(int64(len(entries)))
 				return err
 			}
 		}
@@ -132,39 +64,63 @@ func (s *Store) visitValuesOfOwners(ctx context.Context, entries []hashtree.Entr
 	})
 }
 
-// A sortedReader is an index that reads many records faster than Storage.Get does.
-type sortedReader interface {
-	// ReadSorted returns the records of the first of some ascending keys, until their values exceed maxBytes.
-	ReadSorted(keys []string, maxBytes int) ([]Record, error)
+// valueOf returns the value of a listed key, and whether it still has one. It never waits for the
+// page of this node, whose disk may be slow. If that page arrives later, it serves the remaining keys.
+func (s *Store) valueOf(ctx context.Context, e hashtree.Entry, own *listedValues) (value []byte, found bool, err error) {
+	if value, ok := own.find(e); ok {
+		return value, true, nil
+	}
+	read, err := s.Get(ctx, e.Key, Read{R: max(s.config.R, s.readOfAllWrites().R)})
+	if err != nil {
+		return nil, false, err
+	}
+	value, found = read.Newest()
+	return value, found, nil
 }
 
-// sendChunks sends what the Storage has for some ascending keys, until ctx ends. It ignores errors
-// and updates in progress, so the receiver must check each record by its digest.
-func (r *records) sendChunks(ctx context.Context, keys []string, chunks chan<- []Record) {
-	for len(keys) > 0 {
-		chunk := r.readChunk(ctx, keys[:min(len(keys), maxChunkKeys)])
-		if len(chunk) == 0 {
-			return
-		}
-		select {
-		case chunks <- chunk:
-			keys = keys[len(chunk):]
-		case <-ctx.Done():
-			return
-		}
-	}
+// A valueLister is an index that has to read the records to list their keys.
+type valueLister interface {
+	// ListValues is ListKeys, but also returns the values of the first entries, at most maxBytes in total.
+	ListValues(prefix, from string, limit, maxBytes int) (entries []hashtree.Entry, values [][]byte, err error)
 }
 
-func (r *records) readChunk(ctx context.Context, keys []string) []Record {
-	if reader, ok := r.index.(sortedReader); ok {
-		chunk, _ := reader.ReadSorted(keys, maxChunkBytes)
-		return chunk
-	}
-	chunk := make([]Record, 0, len(keys))
-	for size := 0; len(chunk) < len(keys) && size <= maxChunkBytes && ctx.Err() == nil; {
-		record, _ := r.storage.Get(keys[len(chunk)])
-		chunk = append(chunk, record)
-		size += len(record.Value)
-	}
-	return chunk
+// listedValues keeps the values that a node has read for its page of a list. It is safe for concurrent use.
+type listedValues struct {
+	index hashtree.Index
+	page  atomic.Pointer[valuePage]
 }
+
+type valuePage struct {
+	entries []hashtree.Entry // sorted by key
+	values  [][]byte         // one for each entry
+}
+
+// listKeys is a keyLister.
+func (l *listedValues) listKeys(prefix, from string, limit int) ([]hashtree.Entry, error) {
+	lister, ok := l.index.(valueLister)
+	if !ok {
+		return l.index.ListKeys(prefix, from, limit)
+	}
+	entries, values, err := lister.ListValues(prefix, from, limit, maxListedBytes)
+	if err != nil {
+		return nil, err
+	}
+	l.page.Store(&valuePage{entries: entries[:len(values)], values: values})
+	return entries, nil
+}
+
+// find returns the value of the record that has the key and the digest of an entry. An entry on
+// which the owners differ has no digest.
+func (l *listedValues) find(e hashtree.Entry) (value []byte, ok bool) {
+	page := l.page.Load()
+	if page == nil || e.Digest == 0 {
+		return nil, false
+	}
+	i, found := slices.BinarySearchFunc(page.entries, e.Key, compareKey)
+	if !found || page.entries[i].Digest != e.Digest {
+		return nil, false
+	}
+	return page.values[i], true
+}
+
+func compareKey(e hashtree.Entry, key string) int { return strings.Compare(e.Key, key) }

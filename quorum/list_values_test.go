@@ -28,35 +28,24 @@ func (c *world) listWanted(via string, limit int) (all []string) {
 }
 
 // putEveryThirdWanted returns the keys that listWanted must find.
-func (c *world) putEveryThirdWanted(n, padding int) (wanted []string) {
+func (c *world) putEveryThirdWanted(n int) (wanted []string) {
 	for i, key := range sortedKeys(n) {
 		value := "other"
 		if i%3 == 0 {
 			value = "wanted"
 			wanted = append(wanted, key)
 		}
-		c.put("a", key, value+strings.Repeat(" ", padding))
+		c.put("a", key, value)
 	}
 	c.wait(time.Second)
 	return wanted
-}
-
-func TestListFuncReadsOnlyItsOwnRecordsIfTheOwnersAgree(t *testing.T) {
-	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
-		wanted := c.putEveryThirdWanted(12, quorum.MaxValue-10)
-		c.delete("a", wanted[0])
-		c.wait(time.Second)
-		before := c.stores["b"].Stats().Reads
-		require.Equal(t, wanted[1:], c.listWanted("b", 0))
-		require.Equal(t, before+1, c.stores["b"].Stats().Reads)
-	})
 }
 
 func TestListFuncReadsTheKeysThatANodeDoesNotOwn(t *testing.T) {
 	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
 		c.join("d", "e", "client")
 		c.reconfigure("a", 1, "a", "b", "c", "d", "e")
-		wanted := c.putEveryThirdWanted(150, 0)
+		wanted := c.putEveryThirdWanted(150)
 		for _, via := range []string{"a", "client"} {
 			require.Equal(t, wanted, c.listWanted(via, 0))
 			require.Equal(t, wanted, c.listWanted(via, 7))
@@ -88,19 +77,9 @@ func TestListFuncIgnoresOwnRecordsThatAreStaleOrDamaged(t *testing.T) {
 	}
 }
 
-// A Storage shows a write before the write is on the disk, and before it is in the index.
-func TestListFuncIgnoresAnOwnRecordThatTheOwnersHaveNotListed(t *testing.T) {
-	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
-		wanted := c.putEveryThirdWanted(3, 0)
-		unlisted := quorum.Record{Version: quorum.Version{Time: 1, Node: "a"}, Value: []byte("other")}
-		require.NoError(t, c.storages["b"].Put(wanted[0], unlisted))
-		require.Equal(t, wanted, c.listWanted("b", 0))
-	})
-}
-
 func TestListFuncDoesNotWaitForItsOwnSlowDisk(t *testing.T) {
 	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
-		wanted := c.putEveryThirdWanted(9, 0)
+		wanted := c.putEveryThirdWanted(9)
 		c.faultsOf("b").readDelay.Store(int64(10 * time.Second))
 		began := time.Now()
 		require.Equal(t, wanted, c.listWanted("b", 0))
@@ -113,7 +92,7 @@ func TestListFuncDoesNotWaitForItsOwnSlowDisk(t *testing.T) {
 func TestListFuncReturnsTheErrorOfKeep(t *testing.T) {
 	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
 		c.join("client")
-		wanted, refusal := c.putEveryThirdWanted(9, 0), errors.New("refused")
+		wanted, refusal := c.putEveryThirdWanted(9), errors.New("refused")
 		for _, via := range []string{"a", "client"} {
 			keys, _, err := c.stores[via].ListFunc(t.Context(), quorum.Range{}, func(key string, _ []byte) (bool, error) {
 				if slices.Contains(wanted, key) {

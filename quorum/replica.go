@@ -91,7 +91,7 @@ func (n *node) handleInView(ctx context.Context, s *core.State, from string, q *
 	case getClock:
 		return (&clockReading{time: n.wallClock.now(), release: release.Version()}).code, nil
 	case listKeys:
-		page, err := n.handleList(s.View(), q.list)
+		page, err := n.handleList(s.View(), q.list, n.records.index.ListKeys)
 		return page.code, err
 	case requestVote:
 		voted, err := n.state.apply(ctx, core.VoteRequested{View: s.View(), Proposal: q.proposal})

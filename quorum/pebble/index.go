@@ -74,35 +74,24 @@ func (x index) List(spans []ring.Span, limit int) (entries []hashtree.Entry, err
 	return entries, err
 }
 
-func (x index) ListKeys(prefix, from string, limit int) (entries []hashtree.Entry, err error) {
+func (x index) ListKeys(prefix, from string, limit int) ([]hashtree.Entry, error) {
+	entries, _, err := x.ListValues(prefix, from, limit, -1)
+	return entries, err
+}
+
+// ListValues is ListKeys, but also returns the values of the first entries, at most maxBytes in total.
+func (x index) ListValues(prefix, from string, limit, maxBytes int) (entries []hashtree.Entry, values [][]byte, err error) {
 	err = x.s.ascendRecords(prefix, from, func(key string, r quorum.Record) bool {
 		if entries == nil {
 			entries = make([]hashtree.Entry, 0, min(limit, quorum.MaxList+1))
 		}
 		entries = append(entries, entryOf(key, r))
+		if maxBytes -= len(r.Value); maxBytes >= 0 {
+			values = append(values, r.Value)
+		}
 		return len(entries) < limit
 	})
-	return entries, err
-}
-
-// ReadSorted returns the records of the first of some ascending keys, until their values exceed
-// maxBytes. It needs one search for all of them.
-func (x index) ReadSorted(keys []string, maxBytes int) ([]quorum.Record, error) {
-	records := make([]quorum.Record, len(keys))
-	done := 0
-	err := x.s.ascendRecords("", keys[0], func(key string, r quorum.Record) bool {
-		for ; done < len(keys) && keys[done] <= key; done++ {
-			if keys[done] == key {
-				records[done] = r
-				maxBytes -= len(r.Value)
-			}
-		}
-		return done < len(keys) && maxBytes >= 0
-	})
-	if err != nil || maxBytes < 0 {
-		return records[:done], err
-	}
-	return records, nil
+	return entries, values, err
 }
 
 func (x index) Ended(before int64) iter.Seq2[[]hashtree.Entry, error] {

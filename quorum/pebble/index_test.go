@@ -112,27 +112,25 @@ func TestASumNoticesAWriteToADividedBucket(t *testing.T) {
 	}
 }
 
-func TestReadSortedReturnsWhatGetReturns(t *testing.T) {
-	s, random := openIn(t, vfs.NewMem()), rand.New(rand.NewPCG(1, 2))
-	for i := 2; i < 40; i += 2 {
+func TestListValuesReturnsTheFirstValuesThatFit(t *testing.T) {
+	s := openIn(t, vfs.NewMem())
+	for i := range 20 {
 		require.NoError(t, s.Put(key(i), record(key(i))))
 	}
-	for range 200 {
-		var keys []string
-		for _, i := range random.Perm(100)[:1+random.IntN(60)] {
-			keys = append(keys, key(i))
-		}
-		slices.Sort(keys)
-		maxBytes := random.IntN(60)
-		records, err := index{s}.ReadSorted(keys, maxBytes)
+	all, err := index{s}.ListKeys("", "", 10)
+	require.NoError(t, err)
+	for maxBytes := range 200 {
+		entries, values, err := index{s}.ListValues("", "", 10, maxBytes)
 		require.NoError(t, err)
-		for i, got := range records {
-			require.GreaterOrEqual(t, maxBytes, 0)
-			want, err := s.Get(keys[i])
+		require.Equal(t, all, entries)
+		var want [][]byte
+		for _, e := range entries {
+			r, err := s.Get(e.Key)
 			require.NoError(t, err)
-			require.Equal(t, want, got)
-			maxBytes -= len(got.Value)
+			if maxBytes -= len(r.Value); maxBytes >= 0 {
+				want = append(want, r.Value)
+			}
 		}
-		require.True(t, len(records) == len(keys) || maxBytes < 0)
+		require.Equal(t, want, values)
 	}
 }
