@@ -36,7 +36,7 @@ func BenchmarkMemory(b *testing.B) {
 	})
 }
 
-// BenchmarkScan lists keys from one client, a thousand with each command. kv also reads each of them.
+// BenchmarkScan lists keys from one client, a thousand with each command. kv also looks at each value.
 func BenchmarkScan(b *testing.B) {
 	skipUnlessAll(b)
 	forEachLargeCluster(b, func(b *testing.B, c *cluster) {

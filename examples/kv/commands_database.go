@@ -21,7 +21,9 @@ func (c *commands) dbSize(r *request) error {
 
 func (r *request) countKeys() (int, error) {
 	if s, ok := r.store.(*quorumStore); ok {
-		return s.countKeys(r.client.ctx)
+		pageContext, done := r.client.overtime.take(r.ctx)
+		defer done()
+		return s.countKeys(pageContext)
 	}
 	keys, _, err := r.store.Keys(r.ctx, "", 0, math.MaxInt)
 	return len(keys), err

@@ -30,14 +30,14 @@ func (s *quorumStore) Keys(ctx context.Context, prefix string, from uint64, coun
 	}
 }
 
-// countKeys keeps only one page of keys, so ctx needs no deadline. The store applies -timeout to
-// each of its requests.
-func (s *quorumStore) countKeys(ctx context.Context) (count int, err error) {
+// countKeys keeps only one page of keys at a time. pageContext returns the context of the next page.
+func (s *quorumStore) countKeys(pageContext func() context.Context) (count int, err error) {
 	for after := ""; ; {
+		ctx := pageContext()
 		var page []string
 		page, after, err = s.listPage(ctx, quorum.Range{After: after})
 		if err != nil {
-			return 0, err
+			return 0, explainTimeout(ctx, err, count)
 		}
 		count += len(page)
 		if after == "" {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"strconv"
@@ -89,21 +88,6 @@ func TestQuorumScanLeavesOutExpiredValuesOfRelease2(t *testing.T) {
 			requireReply("-ERR the value needs a newer kv", "DBSIZE")
 		})
 	}
-}
-
-func TestQuorumDBSIZEOutlastsTheTimeoutButNotTheServer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		stores, _ := startDamageableStores(t, []string{"a"})
-		const keys = quorum.MaxList + 1
-		for i := range keys {
-			require.NoError(t, stores[0].put(t.Context(), strconv.Itoa(i), item{}))
-		}
-		ended, cancel := context.WithCancel(t.Context())
-		cancel()
-		commands := newCommands(stores[0], nil)
-		require.Equal(t, fmt.Sprintf(":%d\r\n", keys), executeAs(ended, commands, &client{ctx: t.Context()}, "DBSIZE"))
-		require.Contains(t, executeAs(t.Context(), commands, &client{ctx: ended}, "DBSIZE"), "context canceled")
-	})
 }
 
 func TestQuorumDBSIZEFailsWithoutAQuorum(t *testing.T) {

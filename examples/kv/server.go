@@ -46,6 +46,7 @@ type server struct {
 
 	clients   connections
 	replyRoom *semaphore.Weighted // see maxUnread
+	overtime  *overtime
 	accepted  atomic.Int64
 	rejected  atomic.Int64 // because of maxClients
 	executed  atomic.Int64 // commands
@@ -55,6 +56,7 @@ func newServer(config serverConfig) *server {
 	s := &server{config: config, clients: connections{limit: config.maxClients}, replyRoom: semaphore.NewWeighted(config.maxUnread)}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.reading, s.stopReading = context.WithCancel(s.ctx)
+	s.overtime = &overtime{parent: s.ctx, reading: s.reading, timeout: config.commandTimeout}
 	return s
 }
 
@@ -108,7 +110,7 @@ func (s *server) addClient(conn *connection) {
 		}
 	}
 	id := s.accepted.Add(1)
-	s.goroutines.Go(func() { s.serveClient(conn, &client{ctx: s.ctx, id: id}) })
+	s.goroutines.Go(func() { s.serveClient(conn, &client{ctx: s.ctx, id: id, overtime: s.overtime}) })
 }
 
 func (s *server) serveClient(conn *connection, client *client) {
