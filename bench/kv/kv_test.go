@@ -13,7 +13,7 @@
 //
 // The clients are spread over the servers, and each sends one command at a time. They use 10,000 keys
 // in turn, with values of 16 bytes. The servers begin empty for Put, and with all keys for Get. A run
-// lasts a second and a half.
+// lasts a second and a half. Its processor time includes what the servers do until they are idle.
 package kv
 
 import (
