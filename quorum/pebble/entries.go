@@ -38,7 +38,7 @@ type entrySet struct {
 	mu      sync.Mutex
 	writes  uint32              // of all keys of this set
 	victim  uint8               // the slot to evict next
-	evicted bool                // the set may lack keys that have a record
+	evicted uint16              // has the evictionBit of each key that the set may lack although it has a record
 	tags    [slotsPerSet]uint64 // 0: the slot is free
 	slots   [slotsPerSet]entrySlot
 }
@@ -85,15 +85,21 @@ func (c *entryCache) locate(key string) (set *entrySet, tag uint64) {
 	return &c.sets[i], max(maphash.String(c.tagSeed, key), 1)
 }
 
-// isComplete reports whether a set has all its keys that have a record. The caller holds set.mu.
-func (c *entryCache) isComplete(set *entrySet) bool { return c.loaded.Load() && !set.evicted }
+// evictionBit divides the keys of a set into groups, so that a set which has overflowed a little
+// still knows of most new keys that they have no record.
+func evictionBit(tag uint64) uint16 { return 1 << (tag % 16) }
+
+// isComplete reports whether a set has all keys with a record in the group of a tag. The caller holds set.mu.
+func (c *entryCache) isComplete(set *entrySet, tag uint64) bool {
+	return c.loaded.Load() && set.evicted&evictionBit(tag) == 0
+}
 
 // find returns the slot of a key, if the cache knows the key. The caller holds set.mu.
 func (c *entryCache) find(set *entrySet, tag uint64) (_ entrySlot, known bool) {
 	if i := slices.Index(set.tags[:], tag); i >= 0 {
 		return set.slots[i], true
 	}
-	return entrySlot{expires: slotNoRecord}, c.isComplete(set)
+	return entrySlot{expires: slotNoRecord}, c.isComplete(set, tag)
 }
 
 // mayHave reports false if the cache knows that a key has no record.
@@ -136,7 +142,7 @@ func (c *entryCache) set(key string, e hashtree.Entry) {
 // keep stores a slot, and evicts another one if the set is full. The caller holds set.mu.
 func (c *entryCache) keep(set *entrySet, tag uint64, slot entrySlot) {
 	i := slices.Index(set.tags[:], tag)
-	if slot.expires == slotNoRecord && c.isComplete(set) {
+	if slot.expires == slotNoRecord && c.isComplete(set, tag) {
 		if i >= 0 {
 			set.tags[i] = 0
 		}
@@ -148,7 +154,7 @@ func (c *entryCache) keep(set *entrySet, tag uint64, slot entrySlot) {
 	if i < 0 {
 		i = int(set.victim)
 		set.victim = (set.victim + 1) % slotsPerSet
-		set.evicted = true
+		set.evicted |= evictionBit(set.tags[i])
 	}
 	set.tags[i], set.slots[i] = tag, slot
 }

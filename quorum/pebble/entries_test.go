@@ -72,3 +72,21 @@ func TestTheCacheKeepsNearlyAllKeysWithTheDefaultBytesForEach(t *testing.T) {
 	require.Less(t, missing, keys*15/1000)
 	require.NoError(t, c.free())
 }
+
+func TestAnOverfullCacheDeniesNoRecordAndStillKnowsMostAbsentKeys(t *testing.T) {
+	c := newEntryCache(int64(500 * setBytes))
+	c.loaded.Store(true)
+	keys := c.capacity() * 11 / 10
+	for i := range keys {
+		c.set(key(i), hashtree.Entry{Key: key(i)})
+	}
+	unknown := 0
+	for i := range keys {
+		require.True(t, c.mayHave(key(i)))
+		if c.mayHave(key(keys + i)) {
+			unknown++
+		}
+	}
+	require.Less(t, unknown, keys/2)
+	require.NoError(t, c.free())
+}
