@@ -132,8 +132,8 @@ func measureSection(folder string, p plan) (string, error) {
 	if len(syncs) > 0 {
 		facts = append(facts, syncs.sentence())
 	}
-	if measured.failures > 0 {
-		facts = append(facts, fmt.Sprintf("Passes that failed and were repeated: %d.", measured.failures))
+	for _, benchmark := range measured.failures {
+		facts = append(facts, fmt.Sprintf("A pass was repeated because `%s` failed.", benchmark))
 	}
 	if p.bench != "." {
 		facts = append(facts, fmt.Sprintf("The run included only the benchmarks that match `%s`.", p.bench))

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
 )
 
@@ -16,31 +17,33 @@ type plan struct {
 	count            int
 }
 
-// maxFailures is how many passes of a section may fail and be repeated.
+// maxFailures is how many passes of a section are repeated because a peer has failed.
 const maxFailures = 2
 
 // A measurement has what the passes over a folder have found.
 type measurement struct {
 	results  []result
-	failures int
+	failures []string // the benchmark of a peer for each pass that was repeated
 }
 
 // A pass runs the benchmarks that match a pattern once, and returns their output.
 type pass func(pattern string) (string, error)
 
 // repeat makes passes until each table has its runs, so that the implementations alternate. A table
-// needs only one pass if its benchmark alternates them itself. A pass that fails counts for nothing.
+// needs only one pass if its benchmark alternates them itself. A pass in which a peer fails counts for
+// nothing. Any other failure ends the section.
 func (p plan) repeat(run pass) (measurement, error) {
 	var m measurement
 	var outputs strings.Builder
 	pattern := p.bench
 	for passes := 0; passes < p.count; {
 		output, err := run(pattern)
-		if err != nil && m.failures == maxFailures {
-			return m, fmt.Errorf("%d passes have failed, the last one with: %w", m.failures+1, err)
-		}
 		if err != nil {
-			m.failures++
+			peer := failedPeer(output)
+			if peer == "" || len(m.failures) == maxFailures {
+				return m, err
+			}
+			m.failures = append(m.failures, peer)
 			continue
 		}
 		passes++
@@ -58,6 +61,19 @@ func (p plan) repeat(run pass) (measurement, error) {
 		pattern = p.patternOf(unfinished)
 	}
 	return m, nil
+}
+
+var failedColumn = regexp.MustCompile(`--- FAIL: Benchmark(\S+/impl=(\S+))`)
+
+// failedPeer returns the name of a benchmark that has failed, unless one of ours has.
+func failedPeer(output string) (benchmark string) {
+	for _, m := range failedColumn.FindAllStringSubmatch(output, -1) {
+		if strings.HasPrefix(m[2], ours) {
+			return ""
+		}
+		benchmark = m[1]
+	}
+	return benchmark
 }
 
 // unfinishedTables lists the tables in which no result has all its runs.
@@ -113,7 +129,7 @@ func runAndShow(cmd *exec.Cmd) (string, error) {
 	cmd.Stdout = io.MultiWriter(&output, os.Stderr)
 	cmd.Stderr = os.Stderr
 	if err := cmd.Run(); err != nil {
-		return "", fmt.Errorf("%s: %w", strings.Join(cmd.Args, " "), err)
+		return output.String(), fmt.Errorf("%s: %w", strings.Join(cmd.Args, " "), err)
 	}
 	return output.String(), nil
 }

@@ -11,6 +11,9 @@ import (
 const (
 	runOfA = "BenchmarkA/n=1/impl=parley-2 1 10 ns/op\nBenchmarkA/n=1/impl=peer-2 1 20 ns/op\n"
 	runOfB = "BenchmarkB/n=1/impl=parley-2 1 10 ns/op\n"
+
+	peerFails   = "--- FAIL: BenchmarkA/n=2/impl=peer\n--- FAIL: BenchmarkA\n"
+	parleyFails = "--- FAIL: BenchmarkA/n=2/impl=parley\n--- FAIL: BenchmarkA\n"
 )
 
 func TestOnlyTablesThatLackRunsAreRepeated(t *testing.T) {
@@ -30,25 +33,32 @@ func TestOnlyTablesThatLackRunsAreRepeated(t *testing.T) {
 	}
 }
 
-func TestAFailedPassIsCountedAndRepeated(t *testing.T) {
+func TestAPassIsRepeatedIfAPeerFails(t *testing.T) {
 	passes := 0
 	m, err := plan{bench: ".", count: 2}.repeat(func(string) (string, error) {
 		passes++
 		if passes == 2 {
-			return runOfA, errors.New("no heartbeat")
+			return runOfA + peerFails, errors.New("exit status 1")
 		}
 		return runOfA, nil
 	})
 	require.NoError(t, err)
 	require.Equal(t, 3, passes)
-	require.Equal(t, 1, m.failures)
+	require.Equal(t, []string{"A/n=2/impl=peer"}, m.failures)
 	require.Equal(t, 2, m.results[0].runs())
 }
 
 func TestABrokenBenchmarkEndsItsSection(t *testing.T) {
 	broken := errors.New("broken")
-	_, err := plan{bench: ".", count: 7}.repeat(func(string) (string, error) { return "", broken })
-	require.ErrorIs(t, err, broken)
+	for output, want := range map[string]int{peerFails: 3, parleyFails: 1, parleyFails + peerFails: 1, "panic": 1} {
+		passes := 0
+		_, err := plan{bench: ".", count: 7}.repeat(func(string) (string, error) {
+			passes++
+			return output, broken
+		})
+		require.ErrorIs(t, err, broken)
+		require.Equal(t, want, passes, output)
+	}
 }
 
 // Such a run would otherwise replace a section of the page with an empty one.

@@ -111,16 +111,26 @@ func BenchmarkDefault(b *testing.B) {
 
 // BenchmarkRoundRobin has no peer that does the same work. Parley records the outcome of each call,
 // so that it can eject a backend that fails, while the picker of gRPC only increments a counter.
-// parley-pick-only does the work of gRPC: it picks and reports nothing.
 func BenchmarkRoundRobin(b *testing.B) {
 	run(b, []impl{
 		{"parley", func(b *testing.B, n int) func() { return parley(b, lb.RoundRobin{}, n) }},
-		{"parley-pick-only/without=outcomes", func(b *testing.B, n int) func() {
+		{"grpc/without=outcomes", grpcRoundRobin},
+	})
+}
+
+// BenchmarkRoundRobinPick lets Parley do only the work of gRPC: it picks, and reports nothing.
+func BenchmarkRoundRobinPick(b *testing.B) {
+	run(b, []impl{
+		{"parley", func(b *testing.B, n int) func() {
 			balancer := newBalancer(b, lb.RoundRobin{}, n)
 			return func() { _, _ = balancer.Pick(lb.Request{}) }
 		}},
-		{"grpc/without=outcomes", func(b *testing.B, n int) func() { return grpcCall(grpcPicker(b, "round_robin", "{}", n)) }},
+		{"grpc", grpcRoundRobin},
 	})
+}
+
+func grpcRoundRobin(b *testing.B, n int) func() {
+	return grpcCall(grpcPicker(b, "round_robin", "{}", n))
 }
 
 func BenchmarkPowerOfTwo(b *testing.B) {

@@ -44,7 +44,7 @@ type implementation struct {
 
 var implementations = []implementation{
 	{"parley", startParley},
-	{"channels/without=subjects", startChannels},
+	{"channels", startChannels},
 	{"cskr", startCskr},
 	{"EventBus", startEventBus},
 	{"watermill", startWatermill},
@@ -53,8 +53,8 @@ var implementations = []implementation{
 
 // BenchmarkDeliver publishes a fixed number of messages from one goroutine, and waits until every
 // subscriber has handled them. It repeats that with the same subscribers. Plain channels have no
-// subjects, so every channel receives every message. The publisher of watermill waits for the
-// subscribers after each message, because watermill keeps the order only with that setting.
+// subjects, but count for the lead, because every subscriber gets every message. The publisher of
+// watermill waits for the subscribers after each message, because only then does it keep the order.
 func BenchmarkDeliver(b *testing.B) {
 	for _, row := range []struct{ subscribers, messages int }{{1, 100_000}, {10, 10_000}, {1000, 1000}} {
 		messages := unlessShort(row.messages, 1)

@@ -3,8 +3,8 @@
 //
 // The nodes of Parley exchange bytes through transport/mem. The column etcd also encodes and
 // decodes each message, as a real transport must. In etcd-unencoded, the nodes pass structs
-// through channels, and share one copy of each command. hashicorp and dragonboat do not encode
-// their messages either, but they count for the lead.
+// through channels, and share one copy of each command. hashicorp does not encode its messages
+// either, but it counts for the lead.
 //
 // On disk, all of them wait for fdatasync. All have the same timeouts: heartbeats every 50 ms
 // (hashicorp cannot set it, and uses 15 to 30), elections after 150 to 300 ms. Pre-vote and

@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
-	"syscall"
 	"testing"
 	"time"
 
@@ -49,7 +48,7 @@ func redisCommand(b *testing.B, dir, address string) *exec.Cmd {
 		"--bind", host, "--port", port, "--dir", dir,
 		"--appendonly", "yes", "--appendfsync", "always", "--save", "",
 		"--repl-diskless-sync-delay", "0")
-	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // it ignores its standard input
+	killWithParent(cmd) // it ignores its standard input
 	return cmd
 }
 
