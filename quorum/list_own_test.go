@@ -1,12 +1,44 @@
 package quorum
 
 import (
+	"context"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/quorum/internal/hashtree"
 )
+
+// oneValue is an index with a single record.
+type oneValue struct{ hashtree.Index }
+
+func (oneValue) ListKeys(string, string, int) ([]hashtree.Entry, error) {
+	return []hashtree.Entry{{Key: "k", Digest: 1}}, nil
+}
+
+func (x oneValue) ListValues(prefix, from string, limit, _ int) ([]hashtree.Entry, [][]byte, error) {
+	entries, err := x.ListKeys(prefix, from, limit)
+	return entries, [][]byte{[]byte("v")}, err
+}
+
+func TestAStoreKeepsTheValuesOfFewListsAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var pages atomic.Int32
+		inUse, done := context.WithCancel(t.Context())
+		for i := range 2 * maxValuePages {
+			own := listedValues{index: oneValue{}, inUse: inUse, pages: &pages}
+			entries, err := own.listKeys("", "", 1)
+			require.NoError(t, err)
+			_, kept := own.find(entries[0])
+			require.Equal(t, i < maxValuePages, kept)
+		}
+		done()
+		synctest.Wait()
+		require.Zero(t, pages.Load())
+	})
+}
 
 func TestAListedValueServesOnlyTheRecordOnWhichTheOwnersAgree(t *testing.T) {
 	listed := hashtree.Entry{Key: "b", Digest: 7}

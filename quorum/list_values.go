@@ -12,21 +12,25 @@ import (
 
 const (
 	maxListReads   = 64      // that ListFunc has in progress
-	maxListedBytes = 4 << 20 // of the values that ListFunc keeps from the page of its own node
+	maxListedBytes = 1 << 20 // of the values that ListFunc keeps from the page of its own node
+	maxValuePages  = 16      // that a Store keeps at a time, also while its lists wait for members
 )
 
 // ListFunc is like [Store.List], but returns only the keys for whose value keep reports true.
+// Range.Limit counts the keys before keep sees them, so go on until next is empty.
 //
 // With the Storage of package pebble, it is several times faster than a Get of each key. A node has
 // read its records to list them, and uses those that the other owners have listed too. ListFunc gets
 // all other values as [Store.Get] does.
 //
 // keep runs on other goroutines, several at a time, and must not modify the value. All its calls have
-// returned when ListFunc returns.
+// returned when ListFunc returns. If it panics, the caller cannot recover.
 //
 // Errors: those of List and of keep.
 func (s *Store) ListFunc(ctx context.Context, r Range, keep func(key string, value []byte) (bool, error)) (keys []string, next string, err error) {
-	own := &listedValues{index: s.records.index}
+	inUse, done := context.WithCancel(context.Background())
+	defer done()
+	own := &listedValues{index: s.records.index, inUse: inUse, pages: &s.valuePages}
 	entries, next, err := s.listEntries(ctx, r, s.wallClock.now, own.listKeys)
 	if err != nil {
 		return nil, "", err
@@ -87,6 +91,8 @@ type valueLister interface {
 // listedValues keeps the values that a node has read for its page of a list. It is safe for concurrent use.
 type listedValues struct {
 	index hashtree.Index
+	inUse context.Context // ends when ListFunc returns, which can be before the page is read
+	pages *atomic.Int32   // counts those of the whole Store
 	page  atomic.Pointer[valuePage]
 }
 
@@ -101,6 +107,11 @@ func (l *listedValues) listKeys(prefix, from string, limit int) ([]hashtree.Entr
 	if !ok {
 		return l.index.ListKeys(prefix, from, limit)
 	}
+	if l.pages.Add(1) > maxValuePages {
+		l.pages.Add(-1)
+		return l.index.ListKeys(prefix, from, limit)
+	}
+	defer context.AfterFunc(l.inUse, func() { l.pages.Add(-1) })
 	entries, values, err := lister.ListValues(prefix, from, limit, maxListedBytes)
 	if err != nil {
 		return nil, err

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/parley-go/parley/quorum/internal/core"
@@ -23,6 +24,8 @@ type Store struct {
 
 	clockMu sync.Mutex
 	clock   versionClock // guarded by clockMu
+
+	valuePages atomic.Int32 // that calls of ListFunc keep
 }
 
 // Start starts a node of the store. It reads all records once, unless the Storage keeps the

@@ -82,9 +82,6 @@ func (x index) ListKeys(prefix, from string, limit int) ([]hashtree.Entry, error
 // ListValues is ListKeys, but also returns the values of the first entries, at most maxBytes in total.
 func (x index) ListValues(prefix, from string, limit, maxBytes int) (entries []hashtree.Entry, values [][]byte, err error) {
 	err = x.s.ascendRecords(prefix, from, func(key string, r quorum.Record) bool {
-		if entries == nil {
-			entries = make([]hashtree.Entry, 0, min(limit, quorum.MaxList+1))
-		}
 		entries = append(entries, entryOf(key, r))
 		if maxBytes -= len(r.Value); maxBytes >= 0 {
 			values = append(values, r.Value)

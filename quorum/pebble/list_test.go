@@ -28,7 +28,7 @@ func startAlone(t *testing.T) *quorum.Store {
 }
 
 func TestListFuncReadsOnlyTheValuesThatExceedItsMemory(t *testing.T) {
-	const keys, valuesThatFit = 80, (4 << 20) / quorum.MaxValue
+	const keys, valuesThatFit = 20, (1 << 20) / quorum.MaxValue
 	store := startAlone(t)
 	inParallel(t, keys, func(i int) error {
 		value := make([]byte, quorum.MaxValue)
