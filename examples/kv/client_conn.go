@@ -26,6 +26,7 @@ type clientConn struct {
 // serve returns when the connection must be closed.
 func (c *clientConn) serve() {
 	c.replies = bufio.NewWriter(&c.writer)
+	c.pipeline.client.sendReplies = func() { _ = c.replies.Flush() } // the next write repeats an error
 	defer c.deadline.stop()
 	defer c.linger()
 	commands := bufio.NewReaderSize(c, maxLine)

@@ -85,6 +85,17 @@ func TestOneDBSIZEAtATimeOutlastsTheTimeout(t *testing.T) {
 	})
 }
 
+func TestEarlierRepliesDoNotWaitForDBSIZE(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startSlowServer(t, 100*time.Millisecond)
+		began := time.Now()
+		nextLine := sendOverPipe(t, s, "PING\r\nDBSIZE\r\n")
+		require.Equal(t, "+PONG\r\n", nextLine())
+		require.Less(t, time.Since(began), time.Second)
+		require.Equal(t, ":3000\r\n", nextLine())
+	})
+}
+
 func TestEachPageOfDBSIZEEndsWithinTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startSlowServer(t, time.Second)
