@@ -26,7 +26,6 @@ type clientConn struct {
 // serve returns when the connection must be closed.
 func (c *clientConn) serve() {
 	c.replies = bufio.NewWriter(&c.writer)
-	c.pipeline.client.sendReplies = func() { _ = c.replies.Flush() } // the next write repeats an error
 	defer c.deadline.stop()
 	defer c.linger()
 	commands := bufio.NewReaderSize(c, maxLine)
@@ -91,6 +90,11 @@ func (c *clientConn) execute(args [][]byte, moreFollow bool) error {
 	if shared != nil {
 		p.waiting = append(p.waiting, shared)
 		return nil
+	}
+	if !p.commands.store.IsAtomic() && bytes.EqualFold(args[0], []byte("DBSIZE")) { // it can take overtime
+		if err := c.replies.Flush(); err != nil {
+			return err
+		}
 	}
 	_, err := c.replies.Write(p.commands.execute(c.deadline.next(), p.client, args))
 	return err

@@ -152,8 +152,7 @@ type client struct {
 	transaction *transaction      // from MULTI until EXEC or DISCARD
 	watched     map[string]uint64 // from WATCH: keys, and item.Index of each
 
-	overtime    *overtime // of the server; nil if there is none
-	sendReplies func()    // of the earlier commands, before a long one; nil without a connection
+	overtime *overtime // of the server; nil if there is none
 
 	running request // the memory for commands.execute
 }

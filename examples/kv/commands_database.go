@@ -21,9 +21,6 @@ func (c *commands) dbSize(r *request) error {
 
 func (r *request) countKeys() (int, error) {
 	if s, ok := r.store.(*quorumStore); ok {
-		if r.client.sendReplies != nil {
-			r.client.sendReplies()
-		}
 		pageContext, done := r.client.overtime.take(r.ctx)
 		defer done()
 		return s.countKeys(pageContext)
