@@ -111,13 +111,17 @@ func (l *listedValues) listKeys(prefix, from string, limit int) ([]hashtree.Entr
 		l.pages.Add(-1)
 		return l.index.ListKeys(prefix, from, limit)
 	}
-	defer context.AfterFunc(l.inUse, func() { l.pages.Add(-1) })
+	defer l.releaseAfterUse()
 	entries, values, err := lister.ListValues(prefix, from, limit, maxListedBytes)
 	if err != nil {
 		return nil, err
 	}
 	l.page.Store(&valuePage{entries: entries[:len(values)], values: values})
 	return entries, nil
+}
+
+func (l *listedValues) releaseAfterUse() {
+	context.AfterFunc(l.inUse, func() { l.pages.Add(-1) })
 }
 
 // find returns the value of the record that has the key and the digest of an entry. An entry on
