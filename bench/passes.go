@@ -106,7 +106,7 @@ func (p plan) measure(folder string, between func() error) (measurement, error) 
 	if err != nil {
 		return measurement{}, err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	program := filepath.Join(dir, "test")
 	if _, err := runAndShow(exec.Command("go", "test", "-c", "-o", program, "./"+folder)); err != nil {
 		return measurement{}, err

@@ -24,7 +24,7 @@ func (s *syncTimes) sample() (err error) {
 	if err != nil {
 		return err
 	}
-	defer os.RemoveAll(dir)
+	defer func() { _ = os.RemoveAll(dir) }()
 	file, err := disk.OS{}.Create(filepath.Join(dir, "file"))
 	if err != nil {
 		return err
