@@ -19,14 +19,14 @@ var headlines = []headline{
 	{"kv on Raft: writes, 64 clients", "etcd", "kv", "Put", "clients=64 | op/s"},
 	{"kv on Pebble: writes to 1M keys, 64 clients", "etcd", "quorum", "Put", "keys=1000000, clients=64 | op/s"},
 	{"kv on Pebble: reads of 1M keys, 64 clients", "etcd", "quorum", "Get", "keys=1000000, clients=64 | op/s"},
-	{"raft: commands on disk, 64 callers", "etcd/raft, hashicorp/raft, dragonboat", "raft", "Propose", "store=disk, size=16, callers=64 | op/s"},
+	{"raft: commands on disk, 64 callers", "etcd/raft with encoded messages, hashicorp/raft, dragonboat", "raft", "Propose", "store=disk, size=16, callers=64 | op/s"},
 	{"gossip: detect a crash, 64 simulated nodes", "memberlist", "gossip", "OneCrashes", "nodes=64, limit=120s | s"},
 	{"ring: find the owner among 100 nodes", "five libraries", "ring", "Owner", "nodes=100 | time"},
-	{"pubsub: consume from a Log over TCP", "NATS JetStream", "pubsub", "Consume", "messages=5000, via=TCP | messages/s"},
+	{"pubsub: consume from a Log over TCP, 64 handlers", "NATS JetStream, with each result confirmed", "pubsub", "Consume", "messages=50000, handlers=64, via=TCP | messages/s"},
 	{"breaker: a call that succeeds", "gobreaker, failsafe-go", "breaker", "ClosedSuccess", "condition=consecutive, goroutines=1 | time"},
 	{"ratelimit: Allow", "five libraries", "ratelimit", "Allowed", "goroutines=1 | time"},
-	{"retry: a call that succeeds", "four libraries", "retry", "Succeeds", "goroutines=1 | time"},
-	{"lb: round robin", "gRPC", "lb", "RoundRobin", "backends=10 | time"},
+	{"retry: a call that succeeds", "four libraries, with a context for each call", "retry", "Succeeds", "goroutines=1 | time"},
+	{"lb: the default policy, with the outcome of the call", "kratos", "lb", "Default", "backends=10 | time"},
 }
 
 // lead returns the last column of the row, or nothing if the sections do not have it.
