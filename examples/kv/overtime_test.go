@@ -96,6 +96,19 @@ func TestEarlierRepliesDoNotWaitForDBSIZE(t *testing.T) {
 	})
 }
 
+func TestCommandsBehindDBSIZERunAfterTheirClientHasLeft(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startSlowServer(t, time.Millisecond)
+		near, far := net.Pipe()
+		s.addClient(&connection{Conn: far})
+		_, err := io.WriteString(near, "DBSIZE\r\nDBSIZE\r\nSET late value\r\n")
+		require.NoError(t, err)
+		require.NoError(t, near.Close())
+		time.Sleep(time.Second)
+		require.Equal(t, ":1\r\n", sendOverPipe(t, s, "EXISTS late\r\n")())
+	})
+}
+
 func TestEachPageOfDBSIZEEndsWithinTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startSlowServer(t, time.Second)
