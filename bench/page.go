@@ -15,8 +15,6 @@ const head = `# Benchmarks
 
 The lead says how many times better Parley is than the best other library with the same guarantee. Below 1, the other one is better. The implementations alternate, so each run gives a ratio. The lead is the median of these ratios, and the lowest and the highest follow it. If that range includes 1, the row is a tie.
 
-In a section with only three runs, the implementations did not alternate. Its leads have no range, and can count a peer with a weaker guarantee.
-
 `
 
 const introduction = `A program writes this page, and [performance](../docs/performance.md) explains it. To measure all sections again, or some of them:
