@@ -357,6 +357,29 @@ func ExampleStore_List() {
 	// [user:3]
 }
 
+func ExampleStore_ListFunc() {
+	stores, stop := startStores()
+	defer stop()
+	ctx := context.Background()
+	for key, state := range map[string]string{"order:1": "open", "order:2": "paid", "order:3": "open"} {
+		if _, err := stores["a"].Put(ctx, key, []byte(state), quorum.Version{}); err != nil {
+			log.Fatal(err)
+		}
+	}
+	isOpen := func(_ string, value []byte) (bool, error) { return string(value) == "open", nil }
+	for r := (quorum.Range{Prefix: "order:"}); ; {
+		keys, next, err := stores["b"].ListFunc(ctx, r, isOpen)
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Println(keys)
+		if r.After = next; next == "" {
+			break
+		}
+	}
+	// Output: [order:1 order:3]
+}
+
 func ExampleStore_PutUntil() {
 	stores, stop := startStores()
 	defer stop()

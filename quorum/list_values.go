@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -17,17 +18,21 @@ const (
 )
 
 // ListFunc is like [Store.List], but returns only the keys for whose value keep reports true.
-// Range.Limit counts the keys before keep sees them, so go on until next is empty.
+// Range.Limit also counts the keys that keep rejects. So a page may be empty: go on until next is empty.
 //
-// With the Storage of package pebble, it is several times faster than a Get of each key. A node has
-// read its records to list them, and uses those that the other owners have listed too. ListFunc gets
-// all other values as [Store.Get] does.
+// With the Storage of package pebble, it is several times faster than a Get of each key. It uses this
+// node's copy of a value if the other owners list the same record, and gets all other values as
+// [Store.Get] does.
 //
-// keep runs on other goroutines, several at a time, and must not modify the value. All its calls have
+// keep runs on other goroutines, up to 64 at a time, and must not modify the value. All its calls have
 // returned when ListFunc returns. If it panics, the caller cannot recover.
 //
-// Errors: those of List and of keep.
+// Errors: those of List, those of keep, and [ErrInvalid] if keep is nil. With an error, keys and next
+// are empty.
 func (s *Store) ListFunc(ctx context.Context, r Range, keep func(key string, value []byte) (bool, error)) (keys []string, next string, err error) {
+	if keep == nil {
+		return nil, "", fmt.Errorf("%w: keep is nil: use List to get all keys", ErrInvalid)
+	}
 	inUse, done := context.WithCancel(context.Background())
 	defer done()
 	own := &listedValues{index: s.records.index, inUse: inUse, pages: &s.valuePages}

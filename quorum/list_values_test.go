@@ -105,3 +105,12 @@ func TestListFuncReturnsTheErrorOfKeep(t *testing.T) {
 		}
 	})
 }
+
+func TestListFuncRefusesANilFunction(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.put("a", "key", "value")
+		_, _, err := c.stores["a"].ListFunc(t.Context(), quorum.Range{}, nil)
+		require.ErrorIs(t, err, quorum.ErrInvalid)
+		require.ErrorContains(t, err, "keep is nil")
+	})
+}
