@@ -91,25 +91,10 @@ func (c *clientConn) execute(args [][]byte, moreFollow bool) error {
 		p.waiting = append(p.waiting, shared)
 		return nil
 	}
-	if !p.commands.store.IsAtomic() && bytes.EqualFold(args[0], []byte("DBSIZE")) { // it can take overtime
-		c.flushEarly()
-	}
+	p.client.repliesWait = c.replies.Buffered() > 0
 	_, err := c.replies.Write(p.commands.execute(c.deadline.next(), p.client, args))
 	return err
 }
-
-// flushEarly sends the replies so far, and leaves an error to the next flush. So the commands that were
-// read are still executed if their client has closed the connection without waiting for the replies.
-func (c *clientConn) flushEarly() {
-	if err := c.replies.Flush(); err != nil {
-		c.replies.Reset(failedWriter{err})
-	}
-}
-
-// A failedWriter returns its error for every write.
-type failedWriter struct{ err error }
-
-func (w failedWriter) Write([]byte) (int, error) { return 0, w.err }
 
 func (c *clientConn) executePipeline() error {
 	if len(c.pipeline.waiting) == 0 {

@@ -21,7 +21,11 @@ func (c *commands) dbSize(r *request) error {
 
 func (r *request) countKeys() (int, error) {
 	if s, ok := r.store.(*quorumStore); ok {
-		pageContext, done := r.client.overtime.take(r.ctx)
+		overtime := r.client.overtime
+		if r.client.repliesWait {
+			overtime = nil // or the client might never learn that its earlier writes have succeeded
+		}
+		pageContext, done := overtime.take(r.ctx)
 		defer done()
 		return s.countKeys(pageContext)
 	}
