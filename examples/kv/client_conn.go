@@ -91,7 +91,7 @@ func (c *clientConn) execute(args [][]byte, moreFollow bool) error {
 		p.waiting = append(p.waiting, shared)
 		return nil
 	}
-	p.client.repliesWait = c.replies.Buffered() > 0
+	p.client.inPipeline = moreFollow || c.replies.Buffered() > 0
 	_, err := c.replies.Write(p.commands.execute(c.deadline.next(), p.client, args))
 	return err
 }

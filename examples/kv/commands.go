@@ -152,8 +152,8 @@ type client struct {
 	transaction *transaction      // from MULTI until EXEC or DISCARD
 	watched     map[string]uint64 // from WATCH: keys, and item.Index of each
 
-	overtime    *overtime // of the server; nil if there is none
-	repliesWait bool      // earlier replies are sent only after the running command
+	overtime   *overtime // of the server; nil if there is none
+	inPipeline bool      // earlier replies or later commands wait for the running command
 
 	running request // the memory for commands.execute
 }

@@ -22,8 +22,8 @@ func (c *commands) dbSize(r *request) error {
 func (r *request) countKeys() (int, error) {
 	if s, ok := r.store.(*quorumStore); ok {
 		overtime := r.client.overtime
-		if r.client.repliesWait {
-			overtime = nil // or the client might never learn that its earlier writes have succeeded
+		if r.client.inPipeline {
+			overtime = nil // or the client might give up, and repeat the writes of the pipeline
 		}
 		pageContext, done := overtime.take(r.ctx)
 		defer done()

@@ -96,6 +96,17 @@ func TestEarlierRepliesWaitForDBSIZEOnlyUntilTheTimeout(t *testing.T) {
 	})
 }
 
+func TestLaterCommandsWaitForDBSIZEOnlyUntilTheTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startSlowServer(t, 100*time.Millisecond)
+		began := time.Now()
+		nextLine := sendOverPipe(t, s, "DBSIZE\r\nPING\r\n")
+		require.Contains(t, nextLine(), "took longer than -timeout")
+		require.Equal(t, "+PONG\r\n", nextLine())
+		require.LessOrEqual(t, time.Since(began), s.config.commandTimeout+100*time.Millisecond)
+	})
+}
+
 func TestCommandsBehindDBSIZERunAfterTheirClientHasLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startSlowServer(t, time.Millisecond)
