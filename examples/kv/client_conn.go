@@ -21,6 +21,7 @@ type clientConn struct {
 	pipeline pipeline
 	writer   replyWriter
 	replies  *bufio.Writer // in front of writer
+	followed bool          // another command had arrived behind the latest one
 }
 
 // serve returns when the connection must be closed.
@@ -75,6 +76,8 @@ func (c *clientConn) refuse(cause error, commands *bufio.Reader) error {
 func (c *clientConn) execute(args [][]byte, moreFollow bool) error {
 	c.executed.Add(1)
 	p := &c.pipeline
+	p.client.inPipeline = moreFollow || c.followed
+	c.followed = moreFollow
 	var shared *pipelinedCommand
 	if moreFollow || len(p.waiting) > 0 {
 		shared = p.prepare(p.client.ctx, args)
@@ -91,7 +94,6 @@ func (c *clientConn) execute(args [][]byte, moreFollow bool) error {
 		p.waiting = append(p.waiting, shared)
 		return nil
 	}
-	p.client.inPipeline = moreFollow || c.replies.Buffered() > 0
 	_, err := c.replies.Write(p.commands.execute(c.deadline.next(), p.client, args))
 	return err
 }

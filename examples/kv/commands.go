@@ -153,7 +153,7 @@ type client struct {
 	watched     map[string]uint64 // from WATCH: keys, and item.Index of each
 
 	overtime   *overtime // of the server; nil if there is none
-	inPipeline bool      // earlier replies or later commands wait for the running command
+	inPipeline bool      // the running command has arrived together with others
 
 	running request // the memory for commands.execute
 }

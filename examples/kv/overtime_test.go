@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -85,25 +86,42 @@ func TestOneDBSIZEAtATimeOutlastsTheTimeout(t *testing.T) {
 	})
 }
 
-func TestEarlierRepliesWaitForDBSIZEOnlyUntilTheTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		s := startSlowServer(t, 100*time.Millisecond)
-		began := time.Now()
-		nextLine := sendOverPipe(t, s, "PING\r\nDBSIZE\r\n")
-		require.Equal(t, "+PONG\r\n", nextLine())
-		require.LessOrEqual(t, time.Since(began), s.config.commandTimeout+100*time.Millisecond)
-		require.Contains(t, nextLine(), "took longer than -timeout")
-	})
+func TestDBSIZEInAPipelineKeepsTheTimeout(t *testing.T) {
+	for name, commands := range map[string][]string{
+		"first":                {"DBSIZE", "PING"},
+		"behind a write":       {"SET key value", "DBSIZE"},
+		"behind a large reply": {"ECHO " + strings.Repeat("x", 9000), "DBSIZE"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := startSlowServer(t, 100*time.Millisecond)
+				nextLine := sendOverPipe(t, s, strings.Join(commands, "\r\n")+"\r\n")
+				line := nextLine()
+				for !strings.HasPrefix(line, "-") && !strings.HasPrefix(line, ":") {
+					line = nextLine()
+				}
+				require.Contains(t, line, "took longer than -timeout")
+			})
+		})
+	}
 }
 
-func TestLaterCommandsWaitForDBSIZEOnlyUntilTheTimeout(t *testing.T) {
+func TestDBSIZEAfterAPipelineOutlastsTheTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := startSlowServer(t, 100*time.Millisecond)
-		began := time.Now()
-		nextLine := sendOverPipe(t, s, "DBSIZE\r\nPING\r\n")
-		require.Contains(t, nextLine(), "took longer than -timeout")
-		require.Equal(t, "+PONG\r\n", nextLine())
-		require.LessOrEqual(t, time.Since(began), s.config.commandTimeout+100*time.Millisecond)
+		near, far := net.Pipe()
+		s.addClient(&connection{Conn: far})
+		for _, step := range []struct{ commands, want string }{
+			{"PING\r\nPING\r\n", "+PONG\r\n+PONG\r\n"},
+			{"DBSIZE\r\n", ":3000\r\n"},
+		} {
+			_, err := io.WriteString(near, step.commands)
+			require.NoError(t, err)
+			got := make([]byte, len(step.want))
+			_, err = io.ReadFull(near, got)
+			require.NoError(t, err)
+			require.Equal(t, step.want, string(got))
+		}
 	})
 }
 
