@@ -75,6 +75,7 @@ func TestANodeWithoutDataCopiesItFromOthers(t *testing.T) {
 		time.Sleep(time.Second) // the last writes reach a
 		c.stopAndWipe("a")
 		c.put("b", "late", "x")
+		synctest.Wait() // or the write itself could still reach a, which would not have to copy it
 		a := c.start("a")
 		require.NoError(t, a.Ready(t.Context()))
 		require.GreaterOrEqual(t, a.Stats().Copied, uint64(1001))
