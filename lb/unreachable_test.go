@@ -203,6 +203,21 @@ func TestEachBackendIsTriedOnceIfNoneIsReachable(t *testing.T) {
 	}
 }
 
+func TestEachBackendIsAskedOnceIfAllGuardsRefuse(t *testing.T) {
+	for _, size := range []int{63, 64, 65, 66, 200} {
+		b := newBalancer(t, lb.Config{Now: newClock().now}, backends(size)...)
+		asked := map[string]int{}
+		err := lb.Run(t.Context(), b, lb.Request{Tried: new(lb.Tried)}, func(_ context.Context, be lb.Backend) error {
+			asked[be.Name]++
+			return breaker.ErrOpen
+		})
+		require.ErrorIs(t, err, breaker.ErrOpen)
+		for _, be := range backends(size) {
+			require.Equal(t, 1, asked[be.Name], "%s of %d", be.Name, size)
+		}
+	}
+}
+
 // unreachable returns an error for each of the first n backends.
 func unreachable(n int) map[string]error {
 	errs := map[string]error{}
@@ -415,6 +430,16 @@ func TestEjectedBackendGetsACallThatFindsTheOthersUnreachable(t *testing.T) {
 		tried, err := callWithErrors(t, b, map[string]error{"b1": refusal})
 		require.NoError(t, err)
 		require.Equal(t, []string{"b1", "b0"}, tried)
+	}
+}
+
+func TestEjectedBackendGetsACallThatFindsTheBreakersOfTheOthersOpen(t *testing.T) {
+	errs := map[string]error{"b1": breaker.ErrOpen}
+	for _, failure := range []error{io.EOF, errNoRoute} {
+		err := lb.Run(t.Context(), withEjected(t, failure), lb.Request{}, func(_ context.Context, be lb.Backend) error { return errs[be.Name] })
+		require.NoError(t, err, "Run after %v", failure)
+		_, err = callWithErrors(t, withEjected(t, failure), errs)
+		require.NoError(t, err, "RoundTripper after %v", failure)
 	}
 }
 
