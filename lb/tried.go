@@ -16,9 +16,9 @@ import (
 // Once every backend has been tried, all may be chosen again.
 type Tried struct {
 	mu         sync.Mutex
-	backends   *map[*backend]bool // a pointer keeps Tried comparable
-	hasUntried atomic.Bool        // as of the latest Pick
-	dialFailed atomic.Bool        // RoundTripper could not connect to one of the backends
+	backends   *backendSet // a pointer keeps Tried comparable
+	hasUntried atomic.Bool // as of the latest Pick
+	dialFailed atomic.Bool // RoundTripper could not connect to one of the backends
 }
 
 // add adds a backend and reports whether it was new.
@@ -26,13 +26,9 @@ func (t *Tried) add(be *backend) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.backends == nil {
-		t.backends = &map[*backend]bool{}
+		t.backends = new(backendSet)
 	}
-	if (*t.backends)[be] {
-		return false
-	}
-	(*t.backends)[be] = true
-	return true
+	return t.backends.add(be)
 }
 
 // contains reports whether a backend was added. A nil Tried is empty.
@@ -42,7 +38,7 @@ func (t *Tried) contains(be *backend) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.backends != nil && (*t.backends)[be]
+	return t.backends != nil && t.backends.contains(be)
 }
 
 // containsAll reports whether all the given backends were added.
@@ -52,11 +48,40 @@ func (t *Tried) containsAll(backends []*backend) bool {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	var added map[*backend]bool
+	var added backendSet
 	if t.backends != nil {
 		added = *t.backends
 	}
-	return len(added) >= len(backends) && !slices.ContainsFunc(backends, func(be *backend) bool { return !added[be] })
+	return added.len() >= len(backends) && !slices.ContainsFunc(backends, func(be *backend) bool { return !added.contains(be) })
+}
+
+// maxListedBackends is how many backends a backendSet keeps without a map.
+const maxListedBackends = 64
+
+// A backendSet keeps its first backends in a slice, which needs less memory than a map. The
+// map keeps the time of a lookup constant in large pools.
+type backendSet struct {
+	first []*backend
+	rest  map[*backend]bool
+}
+
+func (s *backendSet) len() int { return len(s.first) + len(s.rest) }
+
+func (s *backendSet) contains(be *backend) bool { return s.rest[be] || slices.Contains(s.first, be) }
+
+// add adds a backend and reports whether it was new.
+func (s *backendSet) add(be *backend) bool {
+	switch {
+	case s.contains(be):
+		return false
+	case len(s.first) < maxListedBackends:
+		s.first = append(s.first, be)
+	case s.rest == nil:
+		s.rest = map[*backend]bool{be: true}
+	default:
+		s.rest[be] = true
+	}
+	return true
 }
 
 // A triedPool tells package retry whether another attempt would go to another backend.
