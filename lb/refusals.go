@@ -15,7 +15,7 @@ const maxFailedDials = 6
 type refusals struct {
 	backends    Tried
 	failedDials int
-	byGuard     bool // a guard other than a breaker has refused the call to a backend that accepts connections
+	byGuard     bool // a guard has refused the call to a backend that seems to work
 	failsOver   bool // a failed dial does not end the attempt
 	tookEjected bool // only ejected backends are left
 }
@@ -31,7 +31,10 @@ func (r *Request) refusedBy(be *backend, err error) {
 		if r.Tried != nil {
 			r.Tried.dialFailed.Store(true)
 		}
-	} else if !be.unreachable.Load() && !errors.Is(err, callerror.ErrBreakerOpen) {
+		return
+	}
+	seemsBroken := r.refused.tookEjected || be.unreachable.Load() || errors.Is(err, callerror.ErrBreakerOpen)
+	if !seemsBroken {
 		r.refused.byGuard = true
 	}
 }

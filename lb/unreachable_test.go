@@ -443,6 +443,27 @@ func TestEjectedBackendGetsACallThatFindsTheBreakersOfTheOthersOpen(t *testing.T
 	}
 }
 
+func TestGuardOfOneEjectedBackendDoesNotHideAnother(t *testing.T) {
+	for _, recovered := range []string{"b0", "b1"} {
+		config := lb.Config{Policy: lb.RoundRobin{}, Now: newClock().now, Ejection: lb.EjectionConfig{MaxShare: 0.5}}
+		b := newBalancer(t, config, backends(6)...)
+		for b.Stats().Ejections < 2 {
+			p := pick(t, b, lb.Request{})
+			p.Done(map[string]error{"b0": io.EOF, "b1": io.EOF}[p.Backend().Name])
+		}
+		err := lb.Run(t.Context(), b, lb.Request{}, func(_ context.Context, be lb.Backend) error {
+			switch be.Name {
+			case recovered:
+				return nil
+			case "b0", "b1":
+				return breaker.ErrFull
+			}
+			return breaker.ErrOpen
+		})
+		require.NoError(t, err, "%s has recovered", recovered)
+	}
+}
+
 func TestCallThatMayHaveBeenSentStaysWithItsBackend(t *testing.T) {
 	for _, failure := range []error{&net.OpError{Op: "read", Err: io.EOF}, errors.Join(io.EOF, errNoRoute)} {
 		tried, err := callWithErrors(t, newBalancer(t, lb.Config{}, backends(2)...), map[string]error{"b0": failure, "b1": failure})
