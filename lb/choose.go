@@ -207,8 +207,8 @@ func (s *snapshot) takeUntriedBackup(random uint64, tried *Tried) *backend {
 
 // takeEjected returns an ejected backend that has not refused, or nil if there is none. The backend may
 // have recovered, for example during a rolling restart. If only a guard other than a breaker keeps the
-// call from a backend that works, the call must not fail on a broken one. It may then risk no more than
-// a failed dial.
+// call from a backend that works, the call must not fail on a broken one. Then only RoundTripper goes on,
+// and only to backends whose latest dial has failed.
 func (s *snapshot) takeEjected(refused *refusals) *backend {
 	for _, be := range s.ejected {
 		isHarmless := refused.failsOver && be.unreachable.Load()

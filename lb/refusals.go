@@ -41,14 +41,15 @@ func (r *Request) refusedBy(be *backend, err error) {
 
 // refusalToReturn chooses the error for the case that all backends refuse. It prefers a failed
 // connection to the refusal of a guard, because package retry tries again only after the former. But
-// if a rate limit has named a time to try again, an ejected backend does not hide that.
+// if the rate limit of a working backend has named a time to try again, an ejected backend does not
+// hide that.
 func (r *refusals) refusalToReturn(earlier, latest error) error {
 	switch {
 	case earlier == nil:
 		return latest
 	case !callerror.IsRejected(earlier) && callerror.IsRejected(latest):
 		return earlier
-	case r.tookEjected && asksToWait(earlier):
+	case r.byGuard && r.tookEjected && asksToWait(earlier):
 		return earlier
 	}
 	return latest

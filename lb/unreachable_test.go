@@ -464,6 +464,20 @@ func TestGuardOfOneEjectedBackendDoesNotHideAnother(t *testing.T) {
 	}
 }
 
+func TestRateLimitOfAnEjectedBackendDoesNotHideAFailedDial(t *testing.T) {
+	config := lb.Config{Policy: lb.RoundRobin{}, Now: newClock().now, Ejection: lb.EjectionConfig{MaxShare: 0.5}}
+	for _, names := range [][2]string{{"b0", "b1"}, {"b1", "b0"}} {
+		b := newBalancer(t, config, backends(4)...)
+		for b.Stats().Ejections < 2 {
+			p := pick(t, b, lb.Request{})
+			p.Done(map[string]error{"b0": io.EOF, "b1": io.EOF}[p.Backend().Name])
+		}
+		errs := map[string]error{names[0]: errLimited{}, names[1]: errNoRoute, "b2": breaker.ErrOpen, "b3": breaker.ErrOpen}
+		_, err := callWithErrors(t, b, errs)
+		require.ErrorIs(t, err, errNoRoute)
+	}
+}
+
 func TestCallThatMayHaveBeenSentStaysWithItsBackend(t *testing.T) {
 	for _, failure := range []error{&net.OpError{Op: "read", Err: io.EOF}, errors.Join(io.EOF, errNoRoute)} {
 		tried, err := callWithErrors(t, newBalancer(t, lb.Config{}, backends(2)...), map[string]error{"b0": failure, "b1": failure})
