@@ -34,18 +34,20 @@
 //
 // # Accepted trades
 //
-// A loss is accepted only if an issue orders the change, or if two releases contradict each other.
-// The files in the folder trades list these losses, with an empty line between two of them:
+// A loss is accepted only if the maintainers have agreed to it, or if two releases contradict each
+// other. The files in the folder trades list the losses that were accepted since the last release,
+// with an empty line between two of them:
 //
 //	# Ejecting every backend that refuses connections has a price.
 //	trade: Quick rolling restarts
-//	against: 4d618e6
+//	against: c58def4
 //	family: lb/http
 //	measures: peak_load_pct failed
 //	situations: rolling restart.*RoundRobin
 //	gain: backends that stay down get hardly any calls
 //
-// The field trade is the first cell of a row in the table "Trades" of docs/upgrading.md. Several
-// entries can share a row. The field against lists the releases that do better, and situations is
-// a regular expression for the description. The trade hides only those measures in those situations.
+// The field trade is a name, which several entries can share. The field against lists the releases
+// that do better, and situations is a regular expression for the description. The trade hides only
+// those measures in those situations. A cost that a user can notice also gets a line in the
+// changelog. A comparison with an older release reports the costs that later releases accepted.
 package behaviour

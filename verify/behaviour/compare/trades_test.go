@@ -18,17 +18,15 @@ situations: ^restart
 gain: outages cost less
 `
 
-func TestEachTradeNamesAReleaseAndHasARowInTheManual(t *testing.T) {
+func TestEachTradeIsAgainstTheLastRelease(t *testing.T) {
 	trades, err := readTrades("../trades")
 	require.NoError(t, err)
-	page, err := os.ReadFile("../../../docs/upgrading.md")
+	list, err := os.ReadFile("../../../.ci/releases")
 	require.NoError(t, err)
-	releases, err := os.ReadFile("../../../.ci/releases")
-	require.NoError(t, err)
+	releases := strings.Fields(string(list))
 	for _, trade := range trades {
-		hasRow := strings.Contains(string(page), "\n| "+trade.name+" |")
-		assert.True(t, hasRow, "%s: docs/upgrading.md has no row %q", trade.place, trade.name)
-		assert.Subset(t, strings.Fields(string(releases)), trade.against, trade.place)
+		assert.Contains(t, trade.against, releases[len(releases)-1], trade.place)
+		assert.Subset(t, releases, trade.against, trade.place)
 	}
 }
 
