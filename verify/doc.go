@@ -11,6 +11,7 @@
 //   - pictures draws the pictures of docs/concepts.md from runs in the simulator.
 //   - postgres tests package retry with a real PostgreSQL server.
 //   - pubsub kills a process with a durable log while callers append and a group consumes.
+//   - regions runs each protocol over long and narrow links, in virtual time.
 //   - replicate runs replicated counters in three processes.
 //   - rights checks what SECURITY.md says about nodes that are no members.
 //   - stack tests retries, balancer and breakers together, with net/http and gRPC.
