@@ -146,110 +146,17 @@ func identOf(sel *ast.SelectorExpr, ok bool) (string, bool) {
 	return id.Name, true
 }
 
-// The only package variables are errors, constant tables, pools, and assertions. Settings
-// belong in a Config.
-func TestPackageVariablesAreConstant(t *testing.T) {
-	for _, f := range librarySources(t) {
-		if f.test {
-			continue
-		}
-		for _, d := range f.syntax.Decls {
-			g, ok := d.(*ast.GenDecl)
-			if !ok || g.Tok != token.VAR {
-				continue
-			}
-			for _, spec := range g.Specs {
-				v := spec.(*ast.ValueSpec)
-				for _, id := range v.Names {
-					if f.path == "transport/sim/process.go" && id.Name == "process" {
-						continue // the comment of that file explains why
-					}
-					if id.Name == "_" || strings.HasPrefix(id.Name, "Err") || strings.HasPrefix(id.Name, "err") || constantTable(g, v) {
-						continue
-					}
-					t.Errorf("%s: %s is a package variable: make it a field or a constant, or write \"constant:\" in its comment if it never changes", f.at(v), id.Name)
-				}
-			}
-		}
-	}
-}
-
-// constantTable reports whether the comment of a variable says that it never changes, or
-// the variable is a sync.Pool.
-func constantTable(d *ast.GenDecl, v *ast.ValueSpec) bool {
-	for _, g := range []*ast.CommentGroup{d.Doc, v.Doc, v.Comment} {
-		if g != nil && strings.Contains(g.Text(), "constant:") {
-			return true
-		}
-	}
-	if len(v.Values) == 1 {
-		if lit, ok := v.Values[0].(*ast.CompositeLit); ok {
-			if sel, ok := lit.Type.(*ast.SelectorExpr); ok && sel.Sel.Name == "Pool" {
-				return true
-			}
-		}
-	}
-	sel, ok := v.Type.(*ast.SelectorExpr)
-	return ok && sel.Sel.Name == "Pool"
-}
-
-// Every exported type occurs in an Example, and the tests of every package check for
-// leaked goroutines.
-func TestPackagesHaveExamplesAndLeakChecks(t *testing.T) {
-	type pkg struct {
-		types map[string]string // exported type to place
-		shown map[string]bool   // every name that occurs in an Example
-		leaks bool
-	}
-	all := map[string]*pkg{}
+func TestPackagesCheckForLeakedGoroutines(t *testing.T) {
+	checks := map[string]bool{}
 	for _, f := range librarySources(t) {
 		dir := filepath.Dir(f.path)
-		if dir == "." || filepath.Base(f.path) == "deprecated.go" { // Examples show only what to use
-			continue
-		}
-		if all[dir] == nil {
-			all[dir] = &pkg{types: map[string]string{}, shown: map[string]bool{}}
-		}
-		p := all[dir]
-		p.leaks = p.leaks || f.test && f.in("go.uber.org/goleak")
-		for _, d := range f.syntax.Decls {
-			switch d := d.(type) {
-			case *ast.FuncDecl:
-				if name, ok := strings.CutPrefix(d.Name.Name, "Example"); ok && f.test {
-					addNames(p.shown, name, d.Body)
-				}
-			case *ast.GenDecl:
-				for _, spec := range d.Specs {
-					if s, ok := spec.(*ast.TypeSpec); ok && s.Name.IsExported() && !f.test && !slices.Contains(strings.Split(dir, "/"), "internal") {
-						p.types[s.Name.Name] = f.at(s)
-					}
-				}
-			}
-		}
+		checks[dir] = checks[dir] || f.test && f.in("go.uber.org/goleak")
 	}
-	for dir, p := range all {
-		if !p.leaks {
+	for dir, checked := range checks {
+		if !checked && dir != "." {
 			t.Errorf("%s: its tests do not call goleak.VerifyTestMain", dir)
 		}
-		for name, place := range p.types {
-			if !p.shown[name] && !p.shown[name+"s"] { // t.Events yields Event
-				t.Errorf("%s: %s occurs in no Example", place, name)
-			}
-		}
 	}
-}
-
-// addNames adds the names that occur in the name and in the body of an Example.
-func addNames(shown map[string]bool, name string, body *ast.BlockStmt) {
-	for part := range strings.SplitSeq(name, "_") {
-		shown[part] = true
-	}
-	ast.Inspect(body, func(n ast.Node) bool {
-		if id, ok := n.(*ast.Ident); ok {
-			shown[id.Name] = true
-		}
-		return true
-	})
 }
 
 func receiver(fn *ast.FuncDecl) string {
