@@ -3,6 +3,7 @@ package release
 
 import (
 	"runtime/debug"
+	"strings"
 	"sync"
 )
 
@@ -20,8 +21,9 @@ var version = sync.OnceValue(func() string {
 	return versionIn(info)
 })
 
-// Version returns the version of the module, such as "v1.2.0". It returns "devel" if the go
-// command has recorded none, as in a test or after a replace directive that names a directory.
+// Version returns the version of the module, such as "v1.2.0", or else the commit of the clone in
+// which the program was built. It returns "devel" if the go command has recorded neither, as in a
+// test or after a replace directive that names a directory.
 func Version() string { return version() }
 
 func versionIn(info *debug.BuildInfo) string {
@@ -36,5 +38,26 @@ func versionIn(info *debug.BuildInfo) string {
 			return m.Version
 		}
 	}
-	return unknown
+	return commitIn(info)
+}
+
+// commitIn returns the commit of a program of this repository. That of another program says nothing
+// about the library.
+func commitIn(info *debug.BuildInfo) string {
+	if !strings.HasPrefix(info.Main.Path+"/", module+"/") {
+		return unknown
+	}
+	settings := map[string]string{}
+	for _, s := range info.Settings {
+		settings[s.Key] = s.Value
+	}
+	commit := settings["vcs.revision"]
+	if commit == "" {
+		return unknown
+	}
+	commit = commit[:min(len(commit), 12)] // as in a pseudo-version
+	if settings["vcs.modified"] == "true" {
+		return commit + "+dirty"
+	}
+	return commit
 }

@@ -22,3 +22,20 @@ func TestVersionIsThatOfTheLibrary(t *testing.T) {
 	require.Equal(t, "devel", versionIn(&debug.BuildInfo{Main: service}))
 	require.NotEmpty(t, Version())
 }
+
+func TestProgramOfACloneShowsItsCommit(t *testing.T) {
+	built := func(main, modified string) *debug.BuildInfo {
+		return &debug.BuildInfo{
+			Main: debug.Module{Path: main, Version: "(devel)"},
+			Deps: []*debug.Module{{Path: module, Version: "(devel)"}},
+			Settings: []debug.BuildSetting{
+				{Key: "vcs.revision", Value: "0123456789abcdef0123456789abcdef01234567"},
+				{Key: "vcs.modified", Value: modified},
+			},
+		}
+	}
+	require.Equal(t, "0123456789ab", versionIn(built(module+"/examples", "false")))
+	require.Equal(t, "0123456789ab+dirty", versionIn(built(module, "true")))
+	require.Equal(t, "devel", versionIn(built(module+"-tools", "false")), "the commit of another repository")
+	require.Equal(t, "devel", versionIn(&debug.BuildInfo{Main: debug.Module{Path: module}}))
+}
