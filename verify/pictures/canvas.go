@@ -24,15 +24,28 @@ const (
 )
 
 // A picture has its own background, so it is readable also if the page and the browser differ in their themes.
+// Some renderers know neither variables nor the shorthand font, so the sheet has none.
 const styleSheet = `<style>
-svg{font:15px Helvetica,Arial,sans-serif;--paper:#fff}
-.plain{color:#1f2328;--area:#f0f2f5}.gray{color:#636c76;--area:#f6f8fa}.blue{color:#0757ba;--area:#ddf0ff}
-.green{color:#116329;--area:#d8f8e0}.orange{color:#9a4500;--area:#ffecd6}.purple{color:#6e40c9;--area:#f3e8ff}.red{color:#c01c28;--area:#ffe7e5}
-@media (prefers-color-scheme:dark){svg{--paper:#0d1117}
-.plain{color:#e6edf3;--area:#232a33}.gray{color:#9ea7b1;--area:#161b22}.blue{color:#79c0ff;--area:#10294a}
-.green{color:#6fdd8b;--area:#10301b}.orange{color:#ffb366;--area:#3b230c}.purple{color:#d2a8ff;--area:#2b1d47}.red{color:#ff9088;--area:#42181b}}
-text{fill:currentColor;text-anchor:middle}rect,circle{fill:var(--area);stroke:currentColor}path{fill:none;stroke:currentColor;stroke-width:2}
-.paper{fill:var(--paper);stroke:#8886}.title{font-size:19px;font-weight:bold}.bold{font-weight:bold}.left{text-anchor:start}.small{font-size:13px}
+.paper{fill:#fff}
+.plain{fill:#f0f2f5;stroke:#1f2328}text.plain{fill:#1f2328}
+.gray{fill:#f6f8fa;stroke:#636c76}text.gray{fill:#636c76}
+.blue{fill:#ddf0ff;stroke:#0757ba}text.blue{fill:#0757ba}
+.green{fill:#d8f8e0;stroke:#116329}text.green{fill:#116329}
+.orange{fill:#ffecd6;stroke:#9a4500}text.orange{fill:#9a4500}
+.purple{fill:#f3e8ff;stroke:#6e40c9}text.purple{fill:#6e40c9}
+.red{fill:#ffe7e5;stroke:#c01c28}text.red{fill:#c01c28}
+@media (prefers-color-scheme:dark){
+.paper{fill:#0d1117}
+.plain{fill:#232a33;stroke:#e6edf3}text.plain{fill:#e6edf3}
+.gray{fill:#161b22;stroke:#9ea7b1}text.gray{fill:#9ea7b1}
+.blue{fill:#10294a;stroke:#79c0ff}text.blue{fill:#79c0ff}
+.green{fill:#10301b;stroke:#6fdd8b}text.green{fill:#6fdd8b}
+.orange{fill:#3b230c;stroke:#ffb366}text.orange{fill:#ffb366}
+.purple{fill:#2b1d47;stroke:#d2a8ff}text.purple{fill:#d2a8ff}
+.red{fill:#42181b;stroke:#ff9088}text.red{fill:#ff9088}
+}
+text{font-family:Helvetica,Arial,sans-serif;font-size:15px;text-anchor:middle;stroke-width:0}path{fill-opacity:0;stroke-width:2}
+.paper{stroke:#888;stroke-opacity:.4}.title{font-size:19px;font-weight:bold}.bold{font-weight:bold}.left{text-anchor:start}.small{font-size:13px}
 .dashed{stroke-dasharray:6 5}.thin{stroke-width:1;opacity:.6}.thick{stroke-width:10}
 </style>`
 
