@@ -33,6 +33,9 @@ func TestDocumentsShowTestedCode(t *testing.T) {
 		require.NotEmpty(t, blocks, page)
 		for _, block := range blocks {
 			code, _, _ := strings.Cut(block, "```")
+			if page == "README.md" && strings.HasPrefix(code, "package main") {
+				continue // verify/start runs it
+			}
 			for part := range strings.SplitSeq(unindented(code), "\n...\n") {
 				if !strings.Contains(source.String(), strings.TrimSpace(part)) {
 					t.Errorf("%s shows code that is in no test:\n%s", page, part)

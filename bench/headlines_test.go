@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -27,14 +28,19 @@ func TestHeadlinesAgreeWithTheTables(t *testing.T) {
 	require.Equal(t, headlineChart(sections), string(chart), cure)
 }
 
-// The README of the library repeats all headlines, so that it cannot pick the wins.
+// The README of the library repeats the headlines of a fixed list of sections, so that it cannot pick
+// the best results of a run.
 func TestTheFrontPageRepeatsTheHeadlines(t *testing.T) {
 	page, err := os.ReadFile("README.md")
 	require.NoError(t, err)
 	front, err := os.ReadFile("../README.md")
 	require.NoError(t, err)
 	table := strings.ReplaceAll(headlineTable(splitSections(string(page))), "](#", "](bench/README.md#")
-	require.Contains(t, string(front), table, "copy this table into the README of the library")
+	for _, section := range []string{"transport", "kv", "quorum", "raft", "pubsub"} {
+		row := regexp.MustCompile(`(?m)^.*#` + section + `\).*$`).FindString(table)
+		require.NotEmpty(t, row, section)
+		require.Contains(t, string(front), row, "copy this row into the README of the library")
+	}
 }
 
 func TestFoldersOfOtherModulesAreLeftOut(t *testing.T) {

@@ -19,6 +19,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 func TestEverySeedPrintsTheTableOfTheManual(t *testing.T) {
 	page, err := os.ReadFile("../../docs/concepts.md")
 	require.NoError(t, err)
+	readme, err := os.ReadFile("../../README.md")
+	require.NoError(t, err)
 	sim.Seeds(t, 5, func(t *testing.T, seed uint64) {
 		var out strings.Builder
 		require.NoError(t, run(t, seed, &out))
@@ -26,7 +28,9 @@ func TestEverySeedPrintsTheTableOfTheManual(t *testing.T) {
 		for line := range strings.Lines(out.String()) {
 			if strings.Contains(line, "|") {
 				rows++
-				require.Contains(t, strings.ReplaceAll(string(page), "`", ""), "| "+strings.Join(strings.Fields(line), " ")+" |\n")
+				row := "| " + strings.Join(strings.Fields(line), " ") + " |\n"
+				require.Contains(t, strings.ReplaceAll(string(page), "`", ""), row)
+				require.Contains(t, strings.ReplaceAll(string(readme), "`", ""), row)
 			}
 		}
 		require.Equal(t, 1+len(stores), rows)

@@ -10,6 +10,19 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+func TestProgramOfTheReadmeRuns(t *testing.T) {
+	page, err := os.ReadFile("../../README.md")
+	require.NoError(t, err)
+	blocks := regexp.MustCompile("(?s)```go\n(package main.*?)```.*?```sh\n(.*?)```").FindSubmatch(page)
+	require.NotNil(t, blocks)
+
+	dir := folderBesideClone(t)
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "main.go"), blocks[1], 0o600))
+	output, err := shell(t, dir, string(blocks[2]))
+	require.NoError(t, err, output)
+	require.Contains(t, output, "3 hello <nil>")
+}
+
 // This test follows "Make it yours" in the README of examples/service.
 func TestCopyOfTheServiceBuilds(t *testing.T) {
 	page, err := os.ReadFile("../../examples/service/README.md")
