@@ -86,7 +86,7 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 // Only four pages may mention an earlier release, because a new user does not need the history.
 func TestDocumentsLeaveEarlierReleasesToFourPages(t *testing.T) {
 	allowed := []string{"CHANGELOG.md", "docs/formats.md", "docs/upgrading.md", "docs/upgrading-old.md"}
-	earlierRelease := regexp.MustCompile(`(?i)\breleases? \d|\bv0\.[1-9]\.0\b|\b(first|earlier|previous|old|both) releases?\b`)
+	earlierRelease := regexp.MustCompile(`(?i)\breleases? \d|\b(from|since|before|until|to|in) v0\.\d|\b(first|earlier|previous|old|both) releases?\b`)
 	for _, page := range pages(t) {
 		if slices.Contains(allowed, page) {
 			continue
