@@ -20,7 +20,7 @@ func (s *stream) monitor(keepAlive time.Duration) {
 	ticker := time.NewTicker(interval)
 	defer ticker.Stop()
 	var (
-		sincePing     time.Duration
+		pings         = pingSchedule{period: keepAlive / 4, dialled: s.conn.dialled}
 		silent        time.Duration // how long the reader has been waiting for the peer
 		stalled       time.Duration // how long the writer has been waiting for the peer
 		reads, writes uint64
@@ -38,19 +38,51 @@ func (s *stream) monitor(keepAlive time.Duration) {
 			reads, silent = n, 0
 		}
 		stalled += interval
-		if n := s.writes.Load(); n != writes || !s.writing.Load() {
+		n := s.writes.Load()
+		hasWritten := n != writes
+		if hasWritten || !s.writing.Load() {
 			writes, stalled = n, 0
 		}
-		switch sincePing += interval; {
+		isPingDue := pings.advance(interval, hasWritten)
+		switch {
 		case silent >= config.KeepAlive*3/4:
 			s.conn.fail(fmt.Errorf("the peer was silent for %v", silent.Round(time.Millisecond)))
 		case stalled >= config.StallTimeout*3/4:
 			s.conn.fail(fmt.Errorf("the peer has not read for %v", stalled.Round(time.Millisecond)))
-		case sincePing >= keepAlive/4:
-			sincePing = 0
+		case isPingDue:
 			s.sendControl(header{kind: kindPing, id: uint64(s.conn.t.uptime())})
 		}
 	}
+}
+
+// periodsPerSample is how often the node that has accepted a stream measures the round trip.
+const periodsPerSample = 16
+
+// A pingSchedule decides when one end of a stream sends a ping. The node that has dialled pings in
+// each period, so both ends hear from each other. Its pings can wait behind its data, so the other
+// node pings if it has written nothing for more than a period.
+type pingSchedule struct {
+	period  time.Duration
+	dialled bool
+
+	sincePing, sinceWrite, untilSample time.Duration
+}
+
+// advance lets an interval pass, and reports whether a ping is due.
+func (p *pingSchedule) advance(interval time.Duration, hasWritten bool) bool {
+	if hasWritten {
+		p.sinceWrite = 0
+	}
+	p.sinceWrite += interval
+	p.sincePing += interval
+	p.untilSample -= interval
+	isNeeded := p.dialled || p.sinceWrite > p.period || p.untilSample <= 0
+	if !isNeeded || p.sincePing < p.period {
+		return false
+	}
+	p.sincePing = 0
+	p.untilSample = periodsPerSample * p.period
+	return true
 }
 
 // closeWhenIdle runs on a goroutine of its own, on the node that has dialled the

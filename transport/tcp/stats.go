@@ -27,7 +27,8 @@ type PeerStats struct {
 	Name string
 	// Up says whether there is a connection.
 	Up bool
-	// RTT is the round-trip time of the last ping, or zero before the first.
+	// RTT is the round-trip time of the last ping, or zero before the first. It can be as old as
+	// four times Config.KeepAlive if only the peer has dialled.
 	RTT time.Duration
 	// Connects counts connections, made by either side. DialFailures counts failed attempts
 	// of this node to connect.
