@@ -248,6 +248,7 @@ func (c *Config) coreConfig(disk uint64) core.Config {
 		ID: c.Transport.Local(), Disk: disk, Voters: c.Voters, Learners: c.Learners,
 		Heartbeat: c.Heartbeat, Election: c.Election, Seed: c.Seed,
 		MaxAppendBytes: maxAppendBytes, MaxInflightMessages: maxInflightMessages, MaxInflightBytes: maxInflightBytes,
+		Confirmations: true,
 	}
 	if c.LeaseReads {
 		config.Lease = c.Election - c.MaxClockDrift

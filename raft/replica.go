@@ -57,6 +57,7 @@ type replica struct {
 	tickDelayed bool          // see tick
 
 	ledUntil time.Duration // the end of the last term in which this node was the leader; 0 if none
+	stuck    bool          // see warnIfStuck
 
 	published publishedState
 	changed   wait.Change // of published, and the end of the node
@@ -260,6 +261,7 @@ func (r *replica) tick(out *outbox) {
 		r.retention.tick(now)
 		r.server.CloseIdle(now, openSnapshotTimeout*r.config.Election, r.retention.isHeld)
 		r.checkProgress(now)
+		r.warnIfStuck()
 		r.sampleBackgroundWork(now)
 		r.repeatFailedWork(now)
 		r.saver.unpark(false)
@@ -284,6 +286,15 @@ func (r *replica) receive(in *peer.Inbox, out *outbox) (more bool) {
 		r.mu.Unlock()
 	}
 	return more
+}
+
+// receiveConfirmation handles a message that has arrived in a call.
+func (r *replica) receiveConfirmation(m *core.Message) {
+	now := r.lock()
+	defer r.flushAndUnlock(now, nil)
+	if r.checkRunning() == nil {
+		r.core.Step(now, m)
+	}
 }
 
 // step handles a message from another node. The caller holds mu. If step returns false,

@@ -133,6 +133,16 @@ func (r *replica) warnOfLostEntries(follower string, acknowledged uint64) {
 		slog.String("follower", follower), slog.Uint64("acknowledged", acknowledged))
 }
 
+// warnIfStuck logs once that replication is stuck, because the status forgets the reason when the
+// leader is replaced. The caller holds mu.
+func (r *replica) warnIfStuck() {
+	reason := r.core.StuckReason()
+	if reason != "" && !r.stuck {
+		r.log.add(slog.LevelWarn, "replication is stuck", slog.String("reason", reason))
+	}
+	r.stuck = reason != ""
+}
+
 // checkProgress gives the watchdog a sample. A leader that is stalled begins to hand over. The
 // caller holds mu.
 func (r *replica) checkProgress(now time.Duration) {

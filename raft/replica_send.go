@@ -32,6 +32,12 @@ func (r *replica) send(out *outbox) {
 	var encoded []core.Message // the contents of buffer
 	for i := 0; i < len(messages); {
 		m := &messages[i]
+		if peer.IsConfirmation(m) {
+			size := r.host.confirmations.Send(r.config.Group, r.config.Election, m)
+			r.countSent(nil, 1, size)
+			i++
+			continue
+		}
 		if out != nil && (m.Kind == core.MsgHeartbeat || m.Kind == core.MsgHeartbeatReply) {
 			r.addToOutbox(m, out)
 			i++
@@ -103,7 +109,7 @@ func messagesInNextBody(messages []core.Message) int {
 	for i := range messages {
 		size += core.SizeOf(messages[i].Entries)
 		catchUp := len(messages[i].Entries) > 0 && messages[i].Index < messages[i].Commit
-		if i > 0 && (messages[i].To != messages[0].To || size > maxBody || catchUp) {
+		if i > 0 && (messages[i].To != messages[0].To || size > maxBody || catchUp || peer.IsConfirmation(&messages[i])) {
 			return i
 		}
 	}

@@ -41,11 +41,16 @@ func (r *replica) status() Status {
 		if c.Role() == core.Leader {
 			peer.Match, peer.Next, peer.State = p.Match, p.Next, PeerState(p.State.String())
 			peer.LastContact = now - p.LastReply
-			peer.Active = peer.LastContact <= r.config.Election
+			peer.Active = r.isActive(now, p)
 		}
 		s.Peers = append(s.Peers, peer)
 	}
 	return s
+}
+
+// isActive returns PeerStatus.Active.
+func (r *replica) isActive(now time.Duration, p core.PeerStatus) bool {
+	return now-max(p.LastReply, p.LastConfirmation) <= r.config.Election
 }
 
 // leaderSilence returns Status.LastContact. The caller holds mu.
@@ -101,7 +106,7 @@ func (r *replica) reportProgress() peer.Report {
 			break
 		}
 		report.Peers = append(report.Peers, peer.Contact{Node: p.ID, Silence: now - p.LastReply})
-		if now-p.LastReply > r.config.Election {
+		if !r.isActive(now, p) {
 			report.Unheard = append(report.Unheard, p.ID)
 		}
 	}
@@ -150,7 +155,8 @@ func (r *replica) behindReason() string {
 
 // faultReason is like behindReason, but omits a lag that is no stall. The caller holds mu.
 func (r *replica) faultReason() string {
-	silence := r.host.now() - r.core.LastContact()
+	silence := r.host.now() - r.core.LastConfirmation()
+	stuck := r.core.StuckReason()
 	switch reason := r.watchdog.stallReason(r.applier.toRestore != nil); {
 	case r.closed || r.failure != nil:
 		return ""
@@ -162,6 +168,8 @@ func (r *replica) faultReason() string {
 		return fmt.Sprintf("the node needs a snapshot, and the last attempt to copy it has failed: %v", r.snapshots.lastError)
 	case r.snapshots.fetching:
 		return "the node is copying a snapshot"
+	case stuck != "":
+		return stuck
 	case r.core.Role() == core.Follower && r.core.Leader() != "" && silence > r.config.Election:
 		return fmt.Sprintf("leader %q has sent nothing for %v", r.core.Leader(), silence.Round(time.Millisecond))
 	}

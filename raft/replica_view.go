@@ -17,7 +17,7 @@ type view struct {
 	role               core.Role
 	term               uint64
 	leader, transferee string
-	silence            time.Duration // since the last message of a leader
+	silence            time.Duration // since the last message or confirmation of a leader
 
 	commit, saved, last uint64 // indexes in the log
 
@@ -48,7 +48,7 @@ func (r *replica) view() view {
 	c := r.core
 	return view{
 		role: c.Role(), term: c.Term(), leader: c.Leader(), transferee: c.Transferee(),
-		commit: c.CommitIndex(), saved: c.SavedIndex(), last: c.LastIndex(), silence: now - c.LastContact(),
+		commit: c.CommitIndex(), saved: c.SavedIndex(), last: c.LastIndex(), silence: now - c.LastConfirmation(),
 		membership: c.Membership(), membershipIndex: c.MembershipIndex(), changing: c.MembershipChanging(),
 		founded: r.published.founded, registered: c.Registered(),
 		ended: r.checkRunning(), unavailable: r.unavailable(), changed: r.changed.Next(),

@@ -71,6 +71,10 @@ type Config struct {
 	// acknowledged the log up to an index. So its disk has lost saved data. The leader sends the
 	// entries again. The function must not block or call the Core.
 	OnLostEntries func(follower string, acknowledged uint64)
+	// Confirmations lets a leader send MsgConfirm to a follower whose reply is late. Set it if the
+	// driver can deliver that message and its reply ahead of queued entries. A leader then keeps its
+	// followers while other messages wait for up to six election timeouts.
+	Confirmations bool
 }
 
 // A Core is one node of the protocol. The package documentation shows how to use it. It
@@ -140,6 +144,9 @@ type Core struct {
 	ackRound           uint64 // the heartbeat round of the latest append
 	installingSnapshot bool
 	installedIndex     uint64 // of the last snapshot from a leader
+
+	lastConfirmation time.Duration // time of the latest MsgConfirm from a leader
+	leaderIsStuck    bool          // that message had a Hint
 }
 
 // A membershipEntry is a membership and the index of its entry in the log.
@@ -178,6 +185,7 @@ func New(config Config, state State, now time.Duration) (*Core, error) {
 		// heartbeat that the node answered before the restart.
 		c.lastContact = now - c.config.Election
 	}
+	c.lastConfirmation = c.lastContact
 	return c, nil
 }
 
@@ -273,6 +281,12 @@ func (c *Core) isRoutineHeartbeat(m *Message) bool {
 func (c *Core) handleMessage(m *Message) {
 	switch {
 	case c.failed, m.ToDisk != 0 && m.ToDisk != c.config.Disk:
+		return
+	case m.Kind == MsgConfirm:
+		c.handleConfirm(m)
+		return
+	case m.Kind == MsgConfirmReply:
+		c.handleConfirmReply(m)
 		return
 	case m.Kind == MsgOtherGroup:
 		c.handleOtherGroup(m)

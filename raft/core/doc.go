@@ -62,5 +62,6 @@
 //   - membership.go and reconfigure.go: membership changes (chapter 4)
 //   - snapshot.go: snapshots and compaction (chapter 5)
 //   - reads.go: linearizable reads (6.4)
+//   - confirmation.go: how a leader keeps its followers while heartbeats wait behind data
 //   - disks.go: nodes that have lost their disks, which the dissertation does not allow
 package core

@@ -108,7 +108,7 @@ func (c *Core) requestVotes(kind MessageKind, term uint64, force bool) {
 // from a leader within the shortest election timeout (section 4.2.3). Leases depend on
 // this rule (section 6.4.1).
 func (c *Core) hasLiveLeader(m *Message) bool {
-	return !m.Force && (c.role == Leader || c.now-c.lastContact < c.config.Election)
+	return !m.Force && (c.role == Leader || c.now-c.LastConfirmation() < c.config.Election)
 }
 
 // handleVoteRequest answers a vote request or a pre-vote request. Learners answer as

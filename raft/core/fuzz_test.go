@@ -47,7 +47,7 @@ func (m *fuzzRun) name() string { return string("abcdez"[m.byte()%6]) }
 func (m *fuzzRun) message() Message {
 	kind, flags := m.byte(), m.byte()
 	msg := Message{
-		Kind: MessageKind(kind % 12), From: m.name(), To: m.core.config.ID, Term: m.core.term + [...]uint64{0, 0, 0, 0, 0, 1, 9, math.MaxUint64}[flags>>5], // the last one becomes the largest but one
+		Kind: MessageKind(kind % 14), From: m.name(), To: m.core.config.ID, Term: m.core.term + [...]uint64{0, 0, 0, 0, 0, 1, 9, math.MaxUint64}[flags>>5], // the last one becomes the largest but one
 		Group: uint64(kind>>4) % 3, Disk: diskOf("a") + uint64(kind>>6),
 		Reject: flags&1 != 0, Force: flags&2 != 0, Index: m.number(), LogTerm: m.number(), Hint: m.number(), Commit: m.number(), Round: m.number(),
 	}

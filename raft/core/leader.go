@@ -129,7 +129,7 @@ func (c *Core) replyDeadline(p *peer) time.Duration {
 	}
 	// Without a pause, the leader asks at most a quarter of an election timeout and a
 	// heartbeat after the last reply: see replyOptionalIndex.
-	return max(p.lastReply+c.config.Election, asked+c.config.Election-c.config.Election/4-c.config.Heartbeat)
+	return max(p.lastHeard()+c.config.Election, asked+c.config.Election-c.config.Election/4-c.config.Heartbeat)
 }
 
 // broadcastHeartbeat starts the next round.
@@ -155,6 +155,9 @@ func (c *Core) sendHeartbeat(p *peer) {
 	}
 	p.replyOptional = hint > 0
 	c.send(Message{Kind: MsgHeartbeat, To: p.name, Term: c.term, Commit: p.sentCommit, Round: c.leaderState.round, Hint: hint})
+	if c.config.Confirmations && !p.replyOptional {
+		c.maybeRequestConfirmation(p)
+	}
 }
 
 // replyOptionalIndex returns the Hint of a heartbeat. A follower that has saved the log up

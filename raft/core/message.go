@@ -48,12 +48,17 @@ const (
 	// a MsgOtherGroup. If a pre-vote request has the checksum of another backup, Hint is the
 	// checksum of the sender's backup.
 	MsgOtherGroup MessageKind = 11
+	// MsgConfirm asks whether the receiver still follows the sender in Term: see
+	// Config.Confirmations. Hint is 1 if replication to the receiver is stuck.
+	MsgConfirm MessageKind = 12
+	// MsgConfirmReply says that it does. Otherwise there is no reply.
+	MsgConfirmReply MessageKind = 13
 )
 
 // isRequest reports whether a message is not a reply.
 func (k MessageKind) isRequest() bool {
 	switch k {
-	case MsgAppendReply, MsgHeartbeatReply, MsgPreVoteReply, MsgVoteReply, MsgOtherGroup:
+	case MsgAppendReply, MsgHeartbeatReply, MsgPreVoteReply, MsgVoteReply, MsgOtherGroup, MsgConfirmReply:
 		return false
 	}
 	return true
@@ -65,6 +70,7 @@ func (k MessageKind) String() string {
 		MsgAppend: "append", MsgAppendReply: "append-reply", MsgHeartbeat: "heartbeat", MsgHeartbeatReply: "heartbeat-reply",
 		MsgPreVote: "pre-vote", MsgPreVoteReply: "pre-vote-reply", MsgVote: "vote", MsgVoteReply: "vote-reply",
 		MsgTimeoutNow: "timeout-now", MsgSnapshot: "snapshot", MsgOtherGroup: "other-group",
+		MsgConfirm: "confirm", MsgConfirmReply: "confirm-reply",
 	}
 	if int(k) < len(names) && names[k] != "" {
 		return names[k]

@@ -150,6 +150,24 @@ var plantedBugs = []mutant.Bug{
 		Old: "	if c.config.Lease == 0 || state.Hard.Term == 0 {\n", New: "	if c.config.Lease >= 0 {\n",
 	},
 
+	// Confirmations.
+	{ // a follower votes although it has just renewed the lease of its leader
+		Name: "vote after a confirmation", Seeds: 1000, File: "election.go",
+		Old: "c.now-c.LastConfirmation() <", New: "c.now-c.lastContact <",
+	},
+	{ // a node confirms a leader that it no longer follows
+		Name: "confirmation of an earlier leader", Seeds: 1000, File: "confirmation.go",
+		Old: "c.role != Follower || m.Term != c.term || m.From != c.leader ||", New: "m.Term > c.term ||",
+	},
+	{ // a confirmation makes the data of a follower look fresh
+		Name: "confirmation counts as data", Seeds: 100, File: "confirmation.go",
+		Old: "	c.lastConfirmation = c.now\n", New: "	c.lastContact = c.now\n",
+	},
+	{ // a leader whose entries are stuck stays for ever
+		Name: "confirmations without progress", Seeds: 100, File: "confirmation.go",
+		Old: " || p.withoutProgress.elapsed(c.now) > c.confirmationLimit()", New: "",
+	},
+
 	// Snapshots.
 	{ // after a snapshot is installed, entries remain that contradict it
 		Name: "conflicting entries after a snapshot", Seeds: 1000, File: "snapshot.go",

@@ -64,6 +64,12 @@ type peer struct {
 	ignoreRejectsBefore uint64 // ignore rejected appends of earlier rounds; see handleReject
 
 	inflight inflightWindow
+
+	// See confirmation.go. A heartbeat that needs a reply starts both stopwatches.
+	withoutReply          stopwatch     // until any reply other than a confirmation
+	withoutProgress       stopwatch     // until the peer acknowledges further entries, or the whole log
+	confirmationRequested time.Duration // time of the last MsgConfirm
+	lastConfirmation      time.Duration // time of the last MsgConfirmReply
 }
 
 // startProbing continues after the last entry that the peer has acknowledged.

@@ -8,6 +8,7 @@ type pendingRead struct {
 	id    uint64
 	index uint64
 	round uint64 // the heartbeat round that has to be confirmed
+	since time.Duration
 }
 
 // A ReadState is the answer to ReadIndex: once the entry at Index is applied, the state
@@ -25,7 +26,7 @@ func (c *Core) ReadIndex(now time.Duration, id uint64) error {
 	l := &c.leaderState
 	// All entries that earlier leaders have committed are before termStart, also if this
 	// node does not know yet that they are committed.
-	q := pendingRead{id: id, index: max(c.commitIndex, l.termStart), round: l.round + 1}
+	q := pendingRead{id: id, since: now, index: max(c.commitIndex, l.termStart), round: l.round + 1}
 	if c.hasLease() {
 		c.Reads = append(c.Reads, ReadState{q.id, q.index})
 		return nil
@@ -35,6 +36,14 @@ func (c *Core) ReadIndex(now time.Duration, id uint64) error {
 		c.broadcastHeartbeat()
 	}
 	return nil
+}
+
+// confirmRound records that a peer has followed this leader after a round began.
+func (c *Core) confirmRound(p *peer, round uint64) {
+	if round > p.confirmedRound && round <= c.leaderState.round {
+		p.confirmedRound = round
+		c.releaseReads()
+	}
 }
 
 // releaseReads answers the reads whose heartbeat round is confirmed by majorities. The

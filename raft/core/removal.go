@@ -40,7 +40,7 @@ func (c *Core) Removed() bool {
 		r.since = max(c.now, 1)
 		c.requestCommitSave() // for the next restart, because no heartbeat will save it later
 	}
-	return c.now-max(r.since, c.lastContact) >= removalTimeout*c.config.Election
+	return c.now-max(r.since, c.LastConfirmation()) >= removalTimeout*c.config.Election
 }
 
 // wasMember reports whether this node was a member at some time, as far as its log and

@@ -58,13 +58,14 @@ func (c *Core) handleFollowerReply(p *peer, m *Message) {
 		return
 	}
 	p.lastReply, p.otherGroup = c.now, false
+	p.withoutReply.stop()
+	if p.matchIndex == c.log.last() {
+		p.withoutProgress.stop()
+	}
 	if !p.registered {
 		c.registerDisk(p.name, p.disk)
 	}
-	if m.Round > p.confirmedRound && m.Round <= c.leaderState.round {
-		p.confirmedRound = m.Round
-		c.releaseReads()
-	}
+	c.confirmRound(p, m.Round)
 	switch {
 	case m.Kind == MsgHeartbeatReply:
 		c.handleHeartbeatReply(p, m)
@@ -131,6 +132,7 @@ func (c *Core) recordMatch(p *peer, index uint64) {
 		p.state, p.probeSent = Replicating, false
 	}
 	if increased {
+		p.withoutProgress.stop()
 		p.matchRound = c.leaderState.round
 		c.maybeCommit()
 	}

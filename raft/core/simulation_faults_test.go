@@ -29,6 +29,7 @@ const (
 	simTestLease
 	simLoseDisk
 	simTestOldLeader
+	simCongest
 	simOps
 )
 
@@ -106,6 +107,8 @@ func (w *simWorld) startRandomFault() {
 		w.loseDisk(n, w.randomDuration(0.5))
 	case simTestOldLeader:
 		w.testOldLeader()
+	case simCongest:
+		w.congest(n, other)
 	}
 }
 
@@ -518,6 +521,7 @@ func (w *simWorld) heal() {
 			w.resume(n)
 		}
 		n.restart()
+		n.endCongestion()
 		w.eachOther(n, func(m *simNode) {
 			w.loop.Release(n.id, m.id)
 			w.setFaults(n, m, calm)
@@ -545,6 +549,7 @@ func (w *simWorld) recover() {
 		}
 	}
 	w.checkStability(w.leader())
+	w.checkCongestion()
 }
 
 // haveSameLog reports whether all members have saved and applied the whole log of a leader.

@@ -19,6 +19,8 @@ type simNode struct {
 	starts       uint64
 	up           bool
 	paused       bool
+	congested    bool // see transmit
+	queued       []Message
 	disks        []*simDisk // the last one is in use, the others are lost
 	core         *Core
 
@@ -109,6 +111,7 @@ func (n *simNode) crash() {
 		n.save(steps)
 	}
 	n.up, n.paused, n.core = false, false, nil
+	n.queued = nil
 	n.w.loop.Crash(n.id)
 }
 
@@ -138,6 +141,10 @@ func (n *simNode) input(f func(now time.Duration)) {
 }
 
 func (n *simNode) receive(m *Message) {
+	if isConfirmation(m) {
+		n.receiveConfirmation(m)
+		return
+	}
 	if m.Kind == MsgPreVoteReply || m.Kind == MsgVoteReply {
 		n.votes = append(n.votes[max(0, len(n.votes)-10):len(n.votes):len(n.votes)], *m)
 	}
@@ -160,7 +167,7 @@ func (n *simNode) flush() {
 		m := c.Messages[i]
 		n.checkSent(&m)
 		n.w.logf("%s sends %s", n.name, &simMessage{&m})
-		n.w.loop.Send(n.id, n.w.byName(m.To).id, 100+SizeOf(m.Entries), &simItem{m: m})
+		n.transmit(m)
 	}
 	clear(c.Messages)
 	c.Messages = c.Messages[:0]

@@ -51,6 +51,7 @@ type simPlan struct {
 	snapshotEvery, keep     uint64
 	appendBytes, inflight   int
 	lateStarts              bool        // some nodes start later than others
+	mixedReleases           bool        // some nodes know no confirmations
 	oldCandidate            bool        // see testOldCandidate
 	weights                 [simOps]int // of the faults
 }
@@ -99,6 +100,7 @@ func newSimPlan(seed uint64) simPlan {
 	p.weights[simSlowDisk] *= 2
 	p.lateStarts = r.IntN(2) == 0
 	p.oldCandidate = p.voters == 3 && !p.lateStarts && r.IntN(5) == 0
+	p.mixedReleases = r.IntN(3) == 0
 	return p
 }
 
@@ -126,6 +128,7 @@ func newSimWorld(plan simPlan) *simWorld {
 		n.config = Config{
 			ID: name, Heartbeat: plan.heartbeat, Election: plan.election,
 			MaxAppendBytes: plan.appendBytes, MaxInflightMessages: plan.inflight, MaxInflightBytes: 1 << 20,
+			Confirmations: !plan.mixedReleases || w.chance(0.6),
 		}
 		if i < plan.voters+plan.learners {
 			n.config.Voters, n.config.Learners = voters, learners
@@ -320,7 +323,7 @@ func (m *simMessage) String() string {
 		if n := len(m.Entries); n > 0 {
 			s += fmt.Sprintf(" ..%d/t%d", m.Entries[n-1].Index, m.Entries[n-1].Term)
 		}
-	case MsgHeartbeat:
+	case MsgHeartbeat, MsgConfirm, MsgConfirmReply:
 		s += fmt.Sprintf(" commit %d round %d", m.Commit, m.Round)
 	case MsgAppendReply, MsgHeartbeatReply:
 		s += fmt.Sprintf(" index %d round %d hint %d/t%d", m.Index, m.Round, m.Hint, m.LogTerm)

@@ -12,7 +12,7 @@ func (c *Core) Term() uint64 { return c.term }
 // know it.
 func (c *Core) Leader() string { return c.leader }
 
-// LastContact returns the time of the latest message from a leader.
+// LastContact returns the time of the latest message from a leader, other than a MsgConfirm.
 func (c *Core) LastContact() time.Duration { return c.lastContact }
 
 // CommitIndex returns the index of the last entry that this node knows to be committed.
@@ -49,8 +49,10 @@ type PeerStatus struct {
 	// Next is the index of the next entry to send.
 	Next  uint64
 	State PeerState
-	// LastReply is the time of the latest reply from the peer.
+	// LastReply is the time of the latest reply from the peer, other than a MsgConfirmReply.
 	LastReply time.Duration
+	// LastConfirmation is the time of the latest MsgConfirmReply, or 0 if there was none.
+	LastConfirmation time.Duration
 }
 
 // Peers returns the status of all other nodes of the group, in the order of their names.
@@ -59,7 +61,7 @@ func (c *Core) Peers() []PeerStatus {
 	for _, p := range c.peers {
 		s := PeerStatus{ID: p.name}
 		if c.role == Leader {
-			s = PeerStatus{ID: p.name, Match: p.matchIndex, Next: p.nextIndex, State: p.state, LastReply: p.lastReply}
+			s = PeerStatus{ID: p.name, Match: p.matchIndex, Next: p.nextIndex, State: p.state, LastReply: p.lastReply, LastConfirmation: p.lastConfirmation}
 			if p.otherGroup {
 				s.State = OtherGroup
 			}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/internal/peer"
 	"github.com/parley-go/parley/retry"
 	"github.com/parley-go/parley/transport"
 )
@@ -122,7 +123,7 @@ func (c *caller) retry(ctx context.Context, f func(ctx context.Context) error) (
 		Retryable: func(error) bool { return true },
 	}
 	var last error
-	err = retry.Run(ctx, policy, func(ctx context.Context) error {
+	err = retry.Run(peer.WithSmallBodies(ctx), policy, func(ctx context.Context) error {
 		began = c.now()
 		last = f(ctx)
 		switch {

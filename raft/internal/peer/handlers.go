@@ -86,5 +86,5 @@ func (h *Handlers) dispatch(ctx context.Context, from string, q *Request) (resul
 		}
 		return h.CheckLinks(ctx, time.Duration(timeout)).Append(nil), nil
 	}
-	return nil, ErrMalformed // Request.Decode accepts no other request
+	return nil, ErrMalformed // an OpConfirm is for the host
 }

@@ -53,11 +53,13 @@ func (l *Link) Election() time.Duration { return l.Timeout / RequestTimeout }
 // Propose sends an entry, and returns its result.
 func (l *Link) Propose(ctx context.Context, p Proposal) ([]byte, error) {
 	r, giveUp := l.requests, l.gone
+	timeout := transferTimeout(ctx, l.Timeout)
 	if p.Kind == core.EntrySession {
 		giveUp = l.replaced
+		timeout = attemptTimeout(ctx, l.Timeout, p.Timeouts)
 	}
 	q := Request{Op: OpPropose, GroupID: l.GroupID, Kind: p.Kind, Term: l.Term, Incarnation: r.Incarnation, Seq: r.lastRequest.Add(1), Data: p.Data}
-	result, err := l.call(ctx, &q, longerTimeout(l.Timeout, p.Timeouts), giveUp)
+	result, err := l.call(ctx, &q, timeout, giveUp)
 	if err == nil || errors.Is(err, ErrDropped) || errors.Is(err, ErrSessionExpired) || errors.Is(err, ErrUncertain) {
 		return result, err
 	}
@@ -86,7 +88,7 @@ func (l *Link) ReadIndex(ctx context.Context, timeouts int, learnCommit func(ter
 // Query sends a query for the state machine, and returns the answer. timeouts is the number of
 // earlier attempts without an answer.
 func (l *Link) Query(ctx context.Context, query []byte, timeouts int) ([]byte, error) {
-	return l.call(ctx, &Request{Op: OpQuery, Data: query}, longerTimeout(l.Timeout, timeouts), l.replaced)
+	return l.call(ctx, &Request{Op: OpQuery, Data: query}, attemptTimeout(ctx, l.Timeout, timeouts), l.replaced)
 }
 
 // Transfer asks the leader to give the leadership to a voter.

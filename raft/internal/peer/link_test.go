@@ -111,9 +111,9 @@ func TestRequestsToALeaderThatDoesNotAnswer(t *testing.T) {
 		want     error
 		after    time.Duration
 	}{
-		"still the leader":     {core.EntrySession, false, 0, ErrTimeout, 4 * time.Second},
+		"still the leader":     {core.EntrySession, false, 0, ErrTimeout, 12 * time.Second},
 		"session":              {core.EntrySession, true, 0, ErrLeaderReplaced, time.Second / 2},
-		"replaced and healthy": {core.EntryCommand, true, 0, ErrTimeout, 4 * time.Second},
+		"replaced and healthy": {core.EntryCommand, true, 0, ErrTimeout, 12 * time.Second},
 		"replaced and stalled": {core.EntryCommand, true, ReportStalled, ErrLeaderReplaced, 3 * time.Second / 2},
 	} {
 		t.Run(name, func(t *testing.T) {

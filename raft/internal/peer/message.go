@@ -149,7 +149,7 @@ func decodeMessage(r *codec.Reader, m *core.Message, s *Slab) {
 		}
 	}
 	switch {
-	case m.Kind < core.MsgAppend || m.Kind > core.MsgOtherGroup || (kind|flags)&unusedBit != 0:
+	case m.Kind < core.MsgAppend || m.Kind > core.MsgConfirmReply || (kind|flags)&unusedBit != 0:
 		r.Fail()
 	case m.Kind == core.MsgAppend:
 		m.Entries = decodeEntries(r, m.Entries, m.Index, m.Term, s)

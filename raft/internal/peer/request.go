@@ -20,8 +20,9 @@ const (
 	OpLeader      op = 6 // the lowest term; a Leader
 	OpQuery       op = 7 // a query for the state machine; the answer
 	OpReport      op = 8 // nothing; a Report
+	OpConfirm     op = 9 // a body of messages for any groups, see Confirmations; nothing
 
-	lastOp = OpReport
+	lastOp = OpConfirm
 
 	// withGroupID is added to the op of a request whose GroupID follows the Group.
 	withGroupID op = 1 << 7

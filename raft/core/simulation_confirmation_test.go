@@ -1,0 +1,78 @@
+package core
+
+import (
+	"slices"
+	"time"
+)
+
+func isConfirmation(m *Message) bool { return m.Kind == MsgConfirm || m.Kind == MsgConfirmReply }
+
+// transmit gives a message to the network. On a congested node, only confirmations leave at once.
+func (n *simNode) transmit(m Message) {
+	if n.congested && !isConfirmation(&m) {
+		n.queued = append(n.queued, m)
+		return
+	}
+	n.w.loop.Send(n.id, n.w.byName(m.To).id, 100+SizeOf(m.Entries), &simItem{m: m})
+}
+
+// endCongestion sends the messages that have waited.
+func (n *simNode) endCongestion() {
+	n.congested = false
+	for _, m := range n.queued {
+		n.transmit(m)
+	}
+	n.queued = nil
+}
+
+// receiveConfirmation ignores the message on a node of an older release.
+func (n *simNode) receiveConfirmation(m *Message) {
+	if !n.config.Confirmations {
+		return
+	}
+	c := n.core
+	contact, term, leader, commit := c.LastContact(), c.term, c.leader, c.commitIndex
+	c.Step(n.now(), m)
+	if c.LastContact() != contact || c.term != term || c.leader != leader || c.commitIndex != commit {
+		n.w.fail("a confirmation brings no data", "%s: %v", n.name, &simMessage{m})
+	}
+	n.w.coverage.confirmedReads += len(c.Reads)
+	n.flush()
+}
+
+// congest lets the messages of a node wait. With some luck, a leader also loses one follower, which then
+// asks for votes while the reads of the leader depend on confirmations.
+func (w *simWorld) congest(n, other *simNode) {
+	d := w.randomDuration(2)
+	w.logf("%s is congested for %v", n.name, d)
+	w.faultFor(d, func() { n.congested = true }, n.endCongestion)
+	if w.chance(0.5) {
+		w.faultFor(d, func() { w.loop.Cut(n.id, other.id) }, func() { w.loop.Mend(n.id, other.id) })
+	}
+	w.scheduleFault(w.plan.election, func() { w.keepReading(n) })
+}
+
+// checkCongestion checks that a leader whose entries do not arrive stays for five election timeouts,
+// and is gone after eight.
+func (w *simWorld) checkCongestion() {
+	l := w.leader()
+	isOld := func(n *simNode) bool { return !n.config.Confirmations }
+	if l == nil || len(l.core.Membership().Voters) < 3 || slices.ContainsFunc(w.nodes, isOld) {
+		return
+	}
+	began, term := w.loop.Now(), l.core.term
+	leadsAfter := func(elections time.Duration) bool {
+		w.runUntil(began + elections*w.plan.election)
+		return l.isLeader() && l.core.term == term && w.leader() == l
+	}
+	l.congested = true
+	_ = l.propose(1)
+	if !leadsAfter(5) {
+		w.fail("a congested leader remains the leader", "%s of term %d; %s", l.name, term, w.describe())
+	}
+	if leadsAfter(8) {
+		w.fail("a stuck leader is replaced", "%s of term %d; %s", l.name, term, w.describe())
+	}
+	l.endCongestion()
+	w.waitFor("the members have the same log after a congestion", w.haveSameLog)
+}
