@@ -79,13 +79,14 @@ func printSections(folders []string, p plan) error {
 		if err != nil {
 			return err
 		}
-		fmt.Print(sectionHead + folder + "\n\n" + section + "\n")
+		fmt.Print(sectionHead + folder + "\n\n" + section.String() + "\n")
 	}
 	return nil
 }
 
-// updatePage replaces the section of each folder in a file, and keeps the others. It saves each
-// section at once, and goes on after a folder has failed, so that a long run is not lost.
+// updatePage replaces the section of each folder in a file, and keeps the others. With -bench, it
+// replaces only the tables that it has measured. It saves each section at once,
+// and goes on after a folder has failed, so that a long run is not lost.
 func updatePage(path string, folders []string, p plan) error {
 	sections, err := readSections(path)
 	if err != nil {
@@ -101,7 +102,11 @@ func updatePage(path string, folders []string, p plan) error {
 			failures = append(failures, err)
 			continue
 		}
-		sections[folder] = section
+		if old, ok := sections[folder]; ok && p.bench != "." {
+			sections[folder] = section.replaceTablesOf(old)
+		} else {
+			sections[folder] = section.String()
+		}
 		if err := writePage(path, sections); err != nil {
 			return err
 		}
@@ -110,14 +115,14 @@ func updatePage(path string, folders []string, p plan) error {
 }
 
 // measureSection returns the method and the tables of a folder.
-func measureSection(folder string, p plan) (string, error) {
+func measureSection(folder string, p plan) (section, error) {
 	m, err := readMethod(folder)
 	if err != nil {
-		return "", err
+		return section{}, err
 	}
 	modules, err := versions(folder)
 	if err != nil {
-		return "", err
+		return section{}, err
 	}
 	var syncs syncTimes
 	between := func() error { return nil }
@@ -127,7 +132,7 @@ func measureSection(folder string, p plan) (string, error) {
 	facts := []string{origin(), fmt.Sprintf("Each value is the median of %d runs with `-benchtime %s`.", p.count, p.benchtime)}
 	measured, err := p.measure(folder, between)
 	if err != nil {
-		return "", err
+		return section{}, err
 	}
 	if len(syncs) > 0 {
 		facts = append(facts, syncs.sentence())
@@ -138,11 +143,7 @@ func measureSection(folder string, p plan) (string, error) {
 	if p.bench != "." {
 		facts = append(facts, fmt.Sprintf("The run included only the benchmarks that match `%s`.", p.bench))
 	}
-	var section strings.Builder
-	fmt.Fprintf(&section, "%s\n%s\n", m.section, strings.Join(facts, " "))
-	if len(modules) > 0 {
-		fmt.Fprintf(&section, "\nVersions: %s.\n", strings.Join(modules, ", "))
-	}
-	writeTables(&section, measured.results, m.tables)
-	return section.String(), nil
+	var tables strings.Builder
+	writeTables(&tables, measured.results, m.tables)
+	return section{m.section, strings.Join(facts, " "), modules, tables.String()}, nil
 }

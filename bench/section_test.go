@@ -1,0 +1,16 @@
+package main
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestSomeTablesAreReplacedWithTheirOwnFacts(t *testing.T) {
+	const kept = "Method.\n\nOld facts.\n\n### PutAll\n\n| 1 |\n"
+	const facts = "\nThis table was measured separately: New facts.\n"
+	const want = kept + "\n### Put\n\n| 3 |\n" + facts + "\n### Get\n\n| 4 |\n" + facts
+	s := section{facts: "New facts.", tables: "\n### Put\n\n| 3 |\n\n### Get\n\n| 4 |\n"}
+	require.Equal(t, want, s.replaceTablesOf(kept+"\n### Put\n\n| 2 |\n"))
+	require.Equal(t, want, s.replaceTablesOf(want))
+}
