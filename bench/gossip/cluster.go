@@ -11,8 +11,7 @@ import (
 
 // An impl is an implementation of membership.
 type impl struct {
-	name       string
-	importPath string
+	name string
 	// start starts it on a node that knows one seed, and returns at once. It calls observe
 	// when a node becomes a member or fails. It ends with the node.
 	start func(node *meter, seed string, observe func(subject string, member bool))

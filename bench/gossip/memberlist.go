@@ -16,7 +16,7 @@ import (
 
 // memberlistLAN has the defaults of memberlist for a local network, with the extensions of
 // the Lifeguard paper.
-var memberlistLAN = impl{"memberlist", memberlistPath, startMemberlist(nil)}
+var memberlistLAN = impl{"memberlist", startMemberlist(nil)}
 
 // The configurations of the Lifeguard paper. All have its third extension, the buddy system,
 // because memberlist cannot switch that off.
@@ -30,13 +30,11 @@ var (
 // paperConfiguration returns memberlist with the suspicion timeout of the paper (α = 5). The
 // factors say how much the two timeouts may grow. A factor of 1 switches the extension off.
 func paperConfiguration(name string, probeFactor, suspicionFactor int) impl {
-	return impl{name, memberlistPath, startMemberlist(func(c *memberlist.Config) {
+	return impl{name, startMemberlist(func(c *memberlist.Config) {
 		c.SuspicionMult, c.AwarenessMaxMultiplier, c.SuspicionMaxTimeoutMult = 5, probeFactor, suspicionFactor
 		c.EnableCompression = false // only costs processor time here
 	})}
 }
-
-const memberlistPath = "github.com/hashicorp/memberlist"
 
 const port = "7946"
 
@@ -78,18 +76,18 @@ func (d delegate) NotifyLeave(n *memberlist.Node) { d(n.Name, false) }
 // NotifyUpdate implements memberlist.EventDelegate.
 func (d delegate) NotifyUpdate(*memberlist.Node) {}
 
-// memberlist needs IP addresses. Node 300 has 10.0.1.44.
+// ipOf returns the address that the simulator gives to a node. Node 300 has 10.0.1.45.
 func ipOf(name string) net.IP {
 	n, err := strconv.Atoi(strings.TrimPrefix(name, "node-"))
 	if err != nil {
 		panic(err)
 	}
-	return net.IPv4(10, 0, byte(n>>8), byte(n))
+	return net.IPv4(10, 0, byte((n+1)>>8), byte(n+1))
 }
 
 func nameOf(address string) string {
 	a := netip.MustParseAddrPort(address).Addr().Unmap().As4()
-	return fmt.Sprintf("node-%03d", int(a[2])<<8|int(a[3]))
+	return fmt.Sprintf("node-%03d", int(a[2])<<8+int(a[3])-1)
 }
 
 // A mlTransport carries memberlist's packets as messages and its streams as connections.
@@ -102,7 +100,7 @@ type mlTransport struct {
 }
 
 func newTransport(node *meter) *mlTransport {
-	listener, err := node.Listen("tcp", ":"+port)
+	listener, err := node.listen(port)
 	if err != nil {
 		panic(err)
 	}
@@ -121,7 +119,7 @@ func newTransport(node *meter) *mlTransport {
 				return
 			}
 			select {
-			case t.streams <- &meteredConn{conn, node, ""}:
+			case t.streams <- conn:
 			case <-node.Context().Done():
 				_ = conn.Close()
 				return

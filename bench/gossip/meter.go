@@ -22,9 +22,7 @@ func (m *meter) count(to string, bytes int) {
 	defer m.mu.Unlock()
 	m.packets++
 	m.bytes += bytes
-	if to != "" {
-		m.contacts[to] = true
-	}
+	m.contacts[to] = true
 }
 
 func (m *meter) reset() (packets, bytes, contacts int) {
@@ -37,7 +35,7 @@ func (m *meter) reset() (packets, bytes, contacts int) {
 }
 
 func (m *meter) Send(to, service string, body []byte) error {
-	m.count(to, len(service)+len(body))
+	m.count(to, len(body))
 	return m.Transport.Send(to, service, body)
 }
 
@@ -49,11 +47,33 @@ func (m *meter) dial(ctx context.Context, to, port string) (net.Conn, error) {
 	return &meteredConn{conn, m, to}, nil
 }
 
+func (m *meter) listen(port string) (net.Listener, error) {
+	listener, err := m.Listen("tcp", ":"+port)
+	if err != nil {
+		return nil, err
+	}
+	return meteredListener{listener, m}, nil
+}
+
+// A meteredListener accepts connections whose writes are counted.
+type meteredListener struct {
+	net.Listener
+	meter *meter
+}
+
+func (l meteredListener) Accept() (net.Conn, error) {
+	conn, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &meteredConn{conn, l.meter, nameOf(conn.RemoteAddr().String())}, nil
+}
+
 // A meteredConn counts what a node writes to a connection.
 type meteredConn struct {
 	net.Conn
 	meter *meter
-	peer  string // "" if the peer has dialled
+	peer  string
 }
 
 func (c *meteredConn) Write(b []byte) (int, error) {

@@ -4,19 +4,26 @@ import (
 	"context"
 
 	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/transport"
 )
 
-var parley = impl{"parley", "github.com/parley-go/parley/gossip", func(node *meter, seed string, observe func(string, bool)) {
-	cluster, err := gossip.Start(gossip.Config{Transport: node, Seeds: []string{seed}})
+// parley sends the messages of the simulator, so it has no connections.
+var parley = impl{"parley", func(node *meter, seed string, observe func(string, bool)) {
+	startGossip(node.Context(), node, seed, observe)
+}}
+
+// startGossip runs a member until ctx ends.
+func startGossip(ctx context.Context, t transport.Transport, seed string, observe func(string, bool)) {
+	cluster, err := gossip.Start(gossip.Config{Transport: t, Seeds: []string{seed}})
 	if err != nil {
 		panic(err)
 	}
-	context.AfterFunc(node.Context(), func() { _ = cluster.Close() })
+	context.AfterFunc(ctx, func() { _ = cluster.Close() })
 	go func() {
-		for e := range cluster.Events(node.Context()) {
+		for e := range cluster.Events(ctx) {
 			if e.Kind == gossip.Joined || e.Kind == gossip.Failed {
 				observe(e.Member.Name, e.Kind == gossip.Joined)
 			}
 		}
 	}()
-}}
+}
