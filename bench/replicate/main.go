@@ -65,7 +65,7 @@ func measure(nodes []node, idle time.Duration) []result {
 	slices.Sort(latencies)
 	time.Sleep(2 * time.Second)
 	burst := usageOf(func() { fill(nodes, setCount, burstSize/setCount) })
-	idleAll, idleOwn := idleBytes(nodes, idle)
+	idleAll, _ := idleBytes(nodes, idle)
 	return []result{
 		{"one update is on all nodes, median, ms", latencies[singles/2] * 1e3},
 		{"one update, bytes for each peer", singleBytes / singles / (nodeCount - 1)},
@@ -73,7 +73,6 @@ func measure(nodes []node, idle time.Duration) []result {
 		{"burst, processor time of all nodes for an update, µs", burst.processor / burstSize * 1e6},
 		{"burst, bytes for an update and peer", burst.bytes / burstSize / (nodeCount - 1)},
 		{"idle, bytes a second and node", idleAll},
-		{"the same without the pings and framing of `transport/tcp`", idleOwn},
 	}
 }
 
@@ -114,7 +113,7 @@ func awaitSize(nodes []node, name string, size int, began time.Time) {
 }
 
 // idleBytes returns the bytes a second of a node that has no update left to send: all of them, and
-// those that do not come from Parley's transport.
+// those that come from Parley's store.
 func idleBytes(nodes []node, idle time.Duration) (all, own float64) {
 	for _, n := range nodes {
 		if d, ok := n.(dskitNode); ok {
@@ -124,9 +123,6 @@ func idleBytes(nodes []node, idle time.Duration) (all, own float64) {
 	time.Sleep(2 * time.Second)
 	before := sentByStores(nodes)
 	all = usageOf(func() { time.Sleep(idle) }).bytes / idle.Seconds() / nodeCount
-	if _, isParley := nodes[0].(parleyNode); !isParley {
-		return all, all
-	}
 	return all, (sentByStores(nodes) - before) / idle.Seconds() / nodeCount
 }
 
