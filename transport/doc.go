@@ -39,8 +39,9 @@
 // which they were sent. There is no order between different services or senders, or between
 // messages and calls.
 //
-// Every queue is bounded. If one is full, Send and Call return [ErrOverflow] instead of
-// waiting. A slow receiver delays only the messages to itself.
+// Every queue is bounded. Send never waits, and returns [ErrOverflow] if its queue is full.
+// Call may wait for memory, as each implementation describes, before it returns that error.
+// A slow receiver delays only the messages to itself.
 //
 // # What to know
 //

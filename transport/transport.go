@@ -50,7 +50,7 @@ type Transport interface {
 	// ErrNoService; a *RemoteError if the handler returned an error, or with ErrDenied if
 	// the node refuses this caller; the error of ctx, joined with its cause, if ctx has
 	// ended. After ErrClosed, ErrUnreachable and the end of ctx, the handler may have run
-	// or not.
+	// or not. A request that is still queued when ctx ends may never be sent.
 	Call(ctx context.Context, to, service string, request []byte) (response []byte, err error)
 
 	// Serve registers h as the handler of requests to a service. It replaces an earlier
@@ -59,11 +59,12 @@ type Transport interface {
 	//
 	// Handlers run concurrently and may block. ctx ends at the caller's deadline, when the
 	// caller cancels, when the connection is lost, and when this Transport closes. h may
-	// change request, but must not use it after it has returned. The response is copied
-	// when h returns, so it may be part of request or of a buffer that h uses again; but a
-	// Transport that has no memory for the copy may send it later, and then fails the call
-	// if the buffer has changed. If h ends its goroutine (runtime.Goexit), the caller gets a
-	// *RemoteError. Panics are not recovered.
+	// change request, but must not use it after it has returned. If h ends its goroutine
+	// (runtime.Goexit), the caller gets a *RemoteError. Panics are not recovered.
+	//
+	// The response may be part of request, or of data that never changes. The Transport reads
+	// it after h has returned, so it must not change until the caller has received it. Do not
+	// put it back into a pool, or a caller may get the response of another.
 	//
 	// stop works as described for Receive.
 	Serve(service string, h func(ctx context.Context, from string, request []byte) ([]byte, error)) (stop func())

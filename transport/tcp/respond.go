@@ -197,7 +197,8 @@ func (r *request) queueResponse(status status, response []byte) {
 	}
 }
 
-// A heldResponse is the result of a handler, which may use the buffer again while the response waits.
+// A heldResponse is the result of a handler while it waits. Transport.Serve forbids the handler to
+// change it. For a handler that does, the copy or checksum covers the wait, but not the moment before it.
 type heldResponse struct {
 	body   []byte
 	copied int64        // its part of memoryAccount.copied

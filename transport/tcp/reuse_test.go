@@ -1,5 +1,6 @@
 //go:build !race
 
+// These handlers break the contract of Serve, and work only because their calls are far apart.
 // Only time orders a handler's next use of its buffer after the copy, which the race detector reports.
 
 package tcp_test

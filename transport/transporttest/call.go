@@ -81,7 +81,8 @@ func callCopiesRequest(c *check) {
 }
 
 // responseBelongsToCaller checks that handler and caller do not share the memory of a response:
-// each overwrites its own bytes and then checks those of the other.
+// each overwrites its own bytes and then checks those of the other. The handler does so only after
+// the caller has received the response, because Serve forbids an earlier change.
 func responseBelongsToCaller(c *check) {
 	a, b := c.pair()
 	fixed := []byte("fixed response")
