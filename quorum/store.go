@@ -201,7 +201,7 @@ func (s *Store) repairStaleOwners(read *round, result Record, settled int64) {
 	}
 	r := s.newRound(keyRequest{kind: repairRecord, key: read.request.key, record: result, settled: settled})
 	if r.view == read.view {
-		r.send(stale)
+		r.notify(stale)
 	}
 	r.end(func(r *round) { s.stats.readRepairs.Add(uint64(r.answered.Len())) })
 }

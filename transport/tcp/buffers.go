@@ -13,7 +13,10 @@ const (
 )
 
 // A buffer is a byte slice that a bufferPool can take back without allocating.
-type buffer struct{ bytes []byte }
+type buffer struct {
+	bytes []byte
+	calls []uint64 // in a sendQueue, the numbers of the requests or responses in bytes
+}
 
 // A bufferPool keeps buffers for frames that are sent or received.
 type bufferPool struct {
@@ -38,7 +41,7 @@ func (p *bufferPool) get(n int) *buffer {
 	if b, ok := p.pools[i].Get().(*buffer); ok {
 		return b
 	}
-	return &buffer{make([]byte, 0, smallestBuffer<<i)}
+	return &buffer{bytes: make([]byte, 0, smallestBuffer<<i)}
 }
 
 // put takes back a buffer that get returned. b may be nil.
@@ -47,5 +50,6 @@ func (p *bufferPool) put(b *buffer) {
 		return
 	}
 	b.bytes = b.bytes[:0]
+	b.calls = b.calls[:0]
 	p.pools[sizeClass(cap(b.bytes))].Put(b)
 }

@@ -32,7 +32,8 @@
 // or use a proxy or a Unix socket.
 //
 // After a failure to connect, calls to that peer fail at once for a short time, which grows
-// with each failure. Nothing is sent twice.
+// with each failure. Nothing is sent twice. If a caller gives up, its request or the response is
+// removed from the queue, unless the node has begun to write it.
 //
 // # Limits
 //
@@ -42,11 +43,10 @@
 // that the node has never dialled, together get at most three quarters. A peer that keeps up always
 // has room for small messages and a few small calls.
 //
-// A burst of calls waits while the peers read. Responses without room wait outside of the limit:
-// up to four times MaxMemory, and once more for peers with few of them. While many wait for a peer,
-// its further requests wait before their handlers start. The stop function of Serve gives these
-// responses 4 s. A large body that arrives waits up to 4 s for room. Beyond the share of their peer,
-// responses wait uncopied, and such a call fails if the handler uses the buffer again meanwhile.
+// A burst of calls waits while the peers read. Responses without room wait outside of the limit;
+// see [Config.MaxMemory]. While many wait for a peer, its further requests wait before their handlers
+// start. The stop function of Serve gives these responses 4 s. A large body that arrives waits up to
+// 4 s for room.
 //
 // If nothing is read for 4 s, or if more would have to wait, calls fail with an error that names
 // the limit. It is ErrOverflow if the handler has not run, and else ErrUnreachable. Send never

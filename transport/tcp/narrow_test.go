@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/transport/tcp"
@@ -80,5 +81,48 @@ func TestLongTransfersKeepTheirConnection(t *testing.T) {
 	onNarrowLink(t, func(t *testing.T, p *narrowPair) {
 		_, err := p.a.Call(t.Context(), "b", "echo", make([]byte, 1e6))
 		require.NoError(t, err)
+	})
+}
+
+// Each burst would fill the link for a minute.
+func TestCancelledCallsLeaveTheQueues(t *testing.T) {
+	for name, size := range map[string]struct{ request, response int }{
+		"small requests": {20_000, 0}, "large requests": {60_000, 0},
+		"small responses": {0, 20_000}, "large responses": {0, 60_000},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onNarrowLink(t, func(t *testing.T, p *narrowPair) {
+				request, response := make([]byte, size.request), make([]byte, size.response)
+				p.b.Serve("s", func(context.Context, string, []byte) ([]byte, error) { return response, nil })
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				require.NotEmpty(t, burst(ctx, 6e6/(size.request+size.response), p.a, "b", "s", request)())
+
+				began := time.Now()
+				_, err := p.a.Call(t.Context(), "b", "s", request)
+				require.NoError(t, err)
+				require.Less(t, time.Since(began), 2*time.Second)
+				synctest.Wait()
+				require.Zero(t, p.a.Stats().Memory+p.b.Stats().Memory)
+			})
+		})
+	}
+}
+
+func TestCancellationDoesNotWaitBehindLargeBodies(t *testing.T) {
+	onNarrowLink(t, func(t *testing.T, p *narrowPair) {
+		ctx, cancel := context.WithCancel(t.Context())
+		delay := make(chan time.Duration)
+		p.b.Serve("s", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+			began := time.Now()
+			assert.NoError(t, p.a.Send("b", "other", make([]byte, 1e6)))
+			cancel()
+			<-ctx.Done()
+			delay <- time.Since(began)
+			return nil, nil
+		})
+		_, err := p.a.Call(ctx, "b", "s", make([]byte, 60_000))
+		require.ErrorIs(t, err, context.Canceled)
+		require.Less(t, <-delay, time.Second)
 	})
 }

@@ -31,6 +31,7 @@ type sendQueue struct {
 	queued  int    // size of buffers
 	writing int    // size of the buffer that the writer has taken and not yet written
 	control int    // the part of queued that addControl has added
+	calls   int    // the sum of the lengths of buffer.calls
 	added   uint64 // frames added by add
 	closed  bool
 	filled  sync.Cond // signalled when there is something to write, and by close
@@ -71,6 +72,9 @@ func (q *sendQueue) addLocked(h header, name string, body []byte) error {
 		return noRoomError{fmt.Errorf("%w: %s", transport.ErrOverflow, q.memory.describeLimit())}
 	}
 	q.push(h, name, body)
+	if h.kind == kindRequest {
+		q.noteCall(h.id)
+	}
 	q.added++
 	return nil
 }
@@ -95,6 +99,7 @@ func (q *sendQueue) addResponse(h header, body []byte, part responsePart, confir
 		return false
 	}
 	q.push(h, "", body)
+	q.noteCall(h.id)
 	return true
 }
 
@@ -227,6 +232,7 @@ func (q *sendQueue) take() (b queuedBuffer, ok bool) {
 	q.buffers = slices.Delete(q.buffers, 0, 1)
 	q.queued -= b.size
 	q.control -= b.control
+	q.calls -= len(b.calls)
 	q.writing = b.size
 	return b, true
 }
@@ -275,6 +281,6 @@ func (q *sendQueue) closeAndDiscard() (discarded frameCounts) {
 		discarded.addAll(b.frames)
 		q.freeBuffer(b)
 	}
-	q.buffers, q.queued, q.control = nil, 0, 0
+	q.buffers, q.queued, q.control, q.calls = nil, 0, 0, 0
 	return discarded
 }

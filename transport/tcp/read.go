@@ -185,7 +185,7 @@ func (r *frameReader) readLarge(start []byte, size int) error {
 // not from the pool, because it is passed to the caller.
 func (r *frameReader) allocate(n int) *buffer {
 	if r.frame.kind == kindResponse {
-		return &buffer{make([]byte, 0, n)}
+		return &buffer{bytes: make([]byte, 0, n)}
 	}
 	return r.pool.get(n)
 }

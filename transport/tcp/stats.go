@@ -40,8 +40,8 @@ type PeerStats struct {
 	// peer. RefusedByPeer says that the peer refused this node. Both are false if the peer belongs
 	// to another cluster; see Stats.Foreign.
 	Untrusted, RefusedByPeer bool
-	// Messages are one-way messages. Sent counts what was queued for the peer. Bytes are
-	// those of bodies and service names.
+	// Messages are one-way messages. Sent counts what was queued for the peer, unless a
+	// cancellation has removed it from the queue. Bytes are those of bodies and service names.
 	MessagesSent, MessagesReceived   uint64
 	RequestsSent, RequestsReceived   uint64
 	ResponsesSent, ResponsesReceived uint64
@@ -90,6 +90,16 @@ func (f *frameCounts) add(k kind, size int) {
 		f.responses++
 	}
 	f.bytes += uint64(size)
+}
+
+// removeCall undoes add for a request or a response.
+func (f *frameCounts) removeCall(k kind, size int) {
+	if k == kindRequest {
+		f.requests--
+	} else {
+		f.responses--
+	}
+	f.bytes -= uint64(size)
 }
 
 func (f *frameCounts) addAll(other frameCounts) {
