@@ -41,7 +41,11 @@ type Config struct {
 	// hangs. An invalidated value is never returned. A full cache keeps an expired value only if a Get
 	// has tried to load it again. Default 0; at most 10 years.
 	StaleOnError time.Duration
-	// LoadTimeout limits the wait for one call of Load. Default 10 s; 1 ms to 1 hour.
+	// LoadTimeout limits the wait for one call of Load. A fetch from another node may take PeerTimeout
+	// more, including the transfer, before the next node is asked. That time starts again whenever a value
+	// above 32 KiB arrives from the same node, for up to a minute, if the caller's deadline is three times
+	// as far away. A load that hangs is abandoned earlier only if its key is invalidated.
+	// Default 10 s; 1 ms to 1 hour.
 	LoadTimeout time.Duration
 	// MaxLoads limits the calls of Load that run on this node, including those that ignore the end of
 	// their context. Default 1,024; at least 1.
@@ -57,7 +61,9 @@ type Config struct {
 	Members []string
 	// PeerTimeout is how long a member has to confirm an invalidation, or that it is alive. A Get waits
 	// up to 1.5 times that long for a silent owner. An idle node makes about three calls in that
-	// time to check that its members are alive. Default 1 s; 1 ms to 1 hour.
+	// time to check that its members are alive, and more if messages are lost. A member that fails a check
+	// is not asked until it passes one, so even a short fault makes other nodes load its keys. Choose at
+	// least five round trips, or calls that need a new connection can fail. Default 1 s; 1 ms to 1 hour.
 	PeerTimeout time.Duration
 }
 

@@ -31,6 +31,10 @@
 //   - While a member is down, Invalidate returns an error. Remove failed members with SetMembers.
 //   - A node that the others have removed, but that still runs, returns old values until TTL has
 //     passed. The example of [Cache.SetMembers] shows a readiness check that fails on such a node.
+//   - If several nodes are cut off together and remove the others, all nodes lose their entries when
+//     the two sides meet again, because neither knows all that the other has invalidated.
+//   - A single node that is cut off just after InvalidateAll, or after invalidations of more than 1 MiB
+//     of keys, can also empty the others when it returns.
 //   - If Load fails on the owner, Get fails on all nodes. So start the cache once the source is
 //     reachable. To stop a node, stop its clients, remove it from the members, close the cache, and
 //     close the source last.

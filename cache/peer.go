@@ -23,6 +23,7 @@ type peer struct {
 	// The other fields are guarded by cache.mu.
 	problem     error // the peer is asked only while this is nil
 	fetches     map[*flight]openFetch
+	lastLarge   time.Duration // when the latest large value has arrived
 	checks      checks
 	missed      backlog       // the invalidations that the peer may have missed
 	mustDropAll bool          // in place of missed, because it may have missed some that this node has not seen
@@ -31,8 +32,9 @@ type peer struct {
 }
 
 type openFetch struct {
-	sentAt time.Duration
-	cancel context.CancelFunc
+	sentAt      time.Duration
+	lastRestart time.Duration // the latest time from which its timeout may count
+	cancel      context.CancelFunc
 }
 
 // startPeer needs c.mu, and the members before the change.
@@ -93,6 +95,13 @@ func (p *peer) endFetch(fetch *flight) {
 	p.cache.mu.Lock()
 	defer p.cache.mu.Unlock()
 	delete(p.fetches, fetch)
+}
+
+// noteLargeValue restarts the timeouts of the other fetches, whose values may wait behind this one.
+func (p *peer) noteLargeValue() {
+	p.cache.mu.Lock()
+	defer p.cache.mu.Unlock()
+	p.lastLarge = p.cache.now()
 }
 
 func (p *peer) fetchFailed(err error) {

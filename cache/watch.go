@@ -63,7 +63,7 @@ func (p *peer) nextCheck() (kind requestKind, isDue bool) {
 	defer c.mu.Unlock()
 	now := c.now()
 	for _, f := range p.fetches {
-		if now-f.sentAt > c.config.LoadTimeout+c.config.PeerTimeout {
+		if now-max(f.sentAt, min(p.lastLarge, f.lastRestart)) > c.fetchTimeout() {
 			f.cancel()
 		}
 	}
