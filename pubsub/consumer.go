@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 
 	"github.com/parley-go/parley/pubsub/internal/consumer"
 )
@@ -33,31 +34,44 @@ func (e *endpoint) Consume(ctx context.Context, topic string, group Group, handl
 		Handle:     handle,
 		Exchange:   m.exchange,
 		Unanswered: isUnanswered,
+
+		KnowsPending: e.remote,
 	})
 }
 
 // A member sends the requests of one consumer to its group.
 type member struct {
 	endpoint *endpoint
-	common   request // the fields that all its requests have
+	common   request       // the fields that all its requests have
+	groupID  atomic.Uint64 // from the first response
 }
 
 func (m *member) exchange(ctx context.Context, next *consumer.Request) (result consumer.Response[Message], err error) {
 	q := m.common
 	q.version, q.lease, q.room, q.wait = next.Version, next.Request, next.Room, next.Wait
 	q.lease.Process = "local" // Serve replaces it
-	r, err := m.endpoint.attempt(ctx, &q, next.Failures, next.Timeout)
+	q.groupID = m.groupID.Load()
+	if next.NeedsVersion3() {
+		q.version = 3
+	}
+	var r response
+	if next.KeepOpen {
+		r, err = m.endpoint.call(ctx, &q)
+	} else {
+		r, err = m.endpoint.attempt(ctx, &q, next.Failures, next.Timeout)
+	}
 	switch {
 	case errors.Is(err, errOldServer):
 		return result, consumer.ErrOldBroker
 	case err != nil:
 		return result, err
-	case len(r.grants) != len(r.entries) || len(r.entries) > q.room:
+	case len(r.grants) != len(r.entries) || len(r.entries) > q.room || len(r.sizes) != len(next.Pending):
 		return result, errMalformed
 	case len(r.entries) > 0 && m.endpoint.openCtx.Err() != nil:
 		return result, ErrClosed
 	}
-	m.common.groupID, result.Lost = r.groupID, r.lost
+	m.groupID.Store(r.groupID)
+	result = consumer.Response[Message]{Lost: r.lost, KnowsPending: r.knowsVersion3(), PendingSizes: r.sizes, Bytes: r.size()}
 	result.Deliveries = make([]consumer.Delivery[Message], len(r.entries))
 	for i, entry := range r.entries {
 		d := &result.Deliveries[i]

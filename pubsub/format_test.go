@@ -104,6 +104,11 @@ func FuzzWire(f *testing.F) {
 		q := request{version: 2, op: op, topic: "t", group: "g", bodies: [][]byte{(&body{headers: []Header{ID("a")}}).encode()}}
 		f.Add(q.encode())
 	}
+	for _, q := range sampleRequests() {
+		q.version, q.sizeOnly, q.lease.Pending = 3, true, []uint64{4}
+		f.Add(q.encode())
+	}
+	f.Add((&response{version: 3, sizes: []int{1}}).encode())
 	for _, r := range sampleResponses()[:3] {
 		f.Add(r.encode())
 	}

@@ -64,6 +64,11 @@ func (g *storedGroup) lease(ctx context.Context, q *request, r *response) error 
 					return fmt.Errorf("%w: group %q has %d consumers, which is the limit", ErrFull, g.name, group.MaxConsumers)
 				}
 				g.window, r.lost = q.window, g.state.Report(now, &q.lease)
+				if q.version >= 3 {
+					var inTransit int
+					inTransit, r.sizes = g.state.InTransit(&q.lease)
+					q.room = max(q.room-inTransit, 0)
+				}
 			}
 			if err := g.storeDeadLetters(); err != nil || !g.state.IsLatest(&q.lease) {
 				p.deadline = now
@@ -135,6 +140,9 @@ func (g *storedGroup) grant(now, wallClock int64, q *request, r *response) error
 		granted += len(entry.Data) + entryOverhead
 		r.entries = append(r.entries, entry)
 		r.grants = append(r.grants, grant{g.state.Grant(now, &q.lease), m.Waits})
+		if q.lease.Remote {
+			g.state.SetSize(m.Offset, len(entry.Data)+entryOverhead)
+		}
 	}
 	return nil
 }

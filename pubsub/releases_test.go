@@ -85,6 +85,9 @@ func describeWire(t *testing.T, version uint8) string {
 		r.offsets, r.count, r.more = []Offset{42, 43}, 44, true
 		r.topics = []Topic{{Name: "topic", First: 45, Next: 46, Bytes: 47, Groups: []string{"group"}, Damage: "damage"}}
 	}
+	if version >= 3 {
+		q.lease.Pending, q.sizeOnly, r.sizes = []uint64{51, 52}, true, []int{53, 54}
+	}
 	for _, outcome := range outcomes {
 		q.lease.Reports = append(q.lease.Reports, group.Report{LeaseID: group.LeaseID{Offset: 30, Request: 31}, Outcome: outcome, Delay: 32, Reason: "r"})
 	}
@@ -119,6 +122,7 @@ func isNewGolden(path string) bool {
 func TestEveryOperationAndOutcomeKeepsItsBytes(t *testing.T) {
 	requireGolden(t, "testdata/release2/wire.txt", describeWire(t, 1))
 	requireGolden(t, "testdata/release3/wire.txt", describeWire(t, 2))
+	requireGolden(t, "testdata/release6/wire.txt", describeWire(t, 3))
 }
 
 // loadFixture opens a copy of a directory on a simulated disk. change may damage it first.

@@ -44,8 +44,8 @@ func Serve(t transport.Transport, log *Log) (stop func(), err error) {
 			r = errorResponse(err)
 		}
 		r.version = 1
-		if len(data) > 0 && data[0] == wireVersion {
-			r.version = wireVersion
+		if len(data) > 0 && data[0] <= wireVersion {
+			r.version = max(data[0], 1)
 		}
 		return r.encode(), nil
 	})
@@ -101,7 +101,14 @@ func (l *Log) handleRemote(ctx context.Context, from string, data []byte) (respo
 	}
 	q.lease.Remote, q.wait = true, min(max(q.wait, 0), followWait)
 	q.lease.Process = "node " + from
-	return l.call(ctx, q)
+	r, err := l.call(ctx, q)
+	if q.op == opRead || q.op == opLease {
+		r.count = wireVersion
+	}
+	if q.sizeOnly {
+		r.sizes, r.entries = []int{r.size()}, nil
+	}
+	return r, err
 }
 
 // check repeats the checks that a Client has made.
@@ -139,7 +146,15 @@ func checkBodies(topic string, bodies ...[]byte) error {
 // Consume, Read, Follow and DeadLetters wait while that node is unreachable or restarts, until
 // their context ends. They pause for up to a second between attempts, and resume where they
 // were. Consume requests only as many messages as it can start. Read and Follow stay at most
-// three responses of about 200 KiB, or of one larger message, ahead of their loop.
+// three responses ahead of their loop. A response has about 240 KiB, or one larger message, and
+// takes no further message after 384 KiB.
+//
+// A response is late after 10 s for Read and DeadLetters, after 20 s for Follow, and after at most
+// three quarters of Group.Lease for Consume. The Client then asks for its size, and waits another
+// second for each 16 KiB, up to a minute, before the response counts as lost. That time doubles after
+// each of two losses in a row. Consume renews its leases meanwhile, also those of the late messages.
+// That needs a transport on which small calls pass large ones, such as transport/tcp. On others,
+// and from a server of an earlier release, messages must arrive within their lease.
 //
 // The other calls make one attempt and return the error of the transport. If you repeat an
 // Append after transport.ErrUnreachable or a timeout, the message may be stored twice, unless it

@@ -137,10 +137,32 @@ func (t *topic) read(ctx context.Context, q *request) (r response, err error) {
 		if errors.Is(err, ErrDeleted) && q.from.offset == 0 {
 			continue // retention has just deleted the message, so resolve the position again
 		}
+		if err == nil && q.version >= 3 {
+			t.completeRange(q, &r)
+		}
 		r.offset += uint64(len(r.entries))
 		r.entries = slices.DeleteFunc(r.entries, store.Entry.Lost)
 		_, r.end = t.messages.Bounds()
 		return r, err
+	}
+}
+
+// completeRange adds the messages of a range that one read has left out, as at the end of a file.
+// A gap would cost the reader a round trip.
+func (t *topic) completeRange(q *request, r *response) {
+	for size := r.size(); len(r.entries) < q.room && size < rangeBytes; {
+		// The next request meets the error again.
+		more, _ := t.messages.Read(r.offset+uint64(len(r.entries)), q.room-len(r.entries), nil)
+		for _, entry := range more {
+			if size >= rangeBytes {
+				return
+			}
+			r.entries = append(r.entries, entry)
+			size += len(entry.Data) + entryOverhead
+		}
+		if len(more) == 0 {
+			return
+		}
 	}
 }
 

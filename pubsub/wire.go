@@ -10,15 +10,16 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/pubsub/internal/consumer"
 	"github.com/parley-go/parley/pubsub/internal/group"
 	"github.com/parley-go/parley/pubsub/internal/store"
 	"github.com/parley-go/parley/transport"
 )
 
 // The first byte of requests and responses is their version. The fields methods define the rest.
-// A Client uses version 1 wherever that can express the request, so that older servers understand
+// A Client uses the oldest version that can express the request, so that older servers understand
 // it. A response has the version of its request, or version 1 if the server does not know that one.
-const wireVersion = 2
+const wireVersion = 3
 
 type operation uint8
 
@@ -66,6 +67,8 @@ type request struct {
 	wait    time.Duration // how long opRead and opLease wait for a message
 	room    int           // how many messages opLease may return; since version 2 also opRead, unless it is 0
 
+	sizeOnly bool // since version 3: opRead and opDeadLetters return the size of their entries instead
+
 	// opLease
 	lease  group.Request
 	window int
@@ -91,6 +94,9 @@ func (q *request) fields(c *codec.Codec) {
 	codec.Int(c, &q.wait)
 	if q.op == opRead && q.version >= 2 {
 		codec.Bounded(c, &q.room, maxEntries)
+	}
+	if (q.op == opRead || q.op == opDeadLetters) && q.version >= 3 {
+		codec.Bool(c, &q.sizeOnly)
 	}
 	if q.op != opLease {
 		return
@@ -120,8 +126,21 @@ type response struct {
 	// Since version 2.
 	offsets []Offset // opAppendBatch
 	topics  []Topic
-	count   int  // of the removed dead letters
+	count   int  // of the removed dead letters; for opRead and opLease, the newest version of the server if that is at least 3
 	more    bool // there is another page of topics, or of dead letters to remove
+
+	// Since version 3.
+	sizes []int // in bytes: one for request.sizeOnly, or one for each pending request of opLease
+}
+
+func (r *response) knowsVersion3() bool { return r.count >= 3 }
+
+// size returns about how many bytes the entries take.
+func (r *response) size() (bytes int) {
+	for _, entry := range r.entries {
+		bytes += len(entry.Data) + entryOverhead
+	}
+	return bytes
 }
 
 // A page is a buffer for the messages that a remote reader or consumer gets in one response.
@@ -135,7 +154,9 @@ type grant struct {
 
 const (
 	// pageBytes is the size after which a response takes no more entries.
-	pageBytes = 256 << 10
+	pageBytes = consumer.PageBytes
+	// rangeBytes takes its place for a range of messages in version 3.
+	rangeBytes = 384 << 10
 	// entryOverhead is added to the size of each entry of a page.
 	entryOverhead = 32
 	maxEntries    = 2 * pageBytes / entryOverhead
@@ -159,7 +180,7 @@ func (r *response) fields(c *codec.Codec) {
 			codec.Int(c, &r.grants[i].waits)
 		}
 	}
-	for i := range codec.Len(c, &r.lost, maxReports) {
+	for i := range codec.Len(c, &r.lost, 2*maxReports) { // reported leases, and those in transit
 		codec.Int(c, &r.lost[i].Offset)
 		codec.Int(c, &r.lost[i].Request)
 	}
@@ -181,6 +202,12 @@ func (r *response) fields(c *codec.Codec) {
 	}
 	codec.Int(c, &r.count)
 	codec.Bool(c, &r.more)
+	if r.version < 3 {
+		return
+	}
+	for i := range codec.Len(c, &r.sizes, group.MaxPending) {
+		codec.Bounded(c, &r.sizes[i], math.MaxInt32/(2*group.MaxPending)) // sums must not overflow
+	}
 }
 
 func (t *Topic) fields(c *codec.Codec) {
@@ -229,13 +256,7 @@ func (q *request) encode() []byte {
 
 func (q *request) decode(data []byte) error { return decode(data, &q.version, wireVersion, q.fields) }
 
-func (r *response) encode() []byte {
-	size := 0
-	for _, entry := range r.entries {
-		size += len(entry.Data) + entryOverhead
-	}
-	return encode(r.version, size, r.fields)
-}
+func (r *response) encode() []byte { return encode(r.version, r.size(), r.fields) }
 
 func (r *response) decode(data []byte) error { return decode(data, &r.version, wireVersion, r.fields) }
 

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"container/heap"
 	"maps"
 	"math"
 	"slices"
@@ -22,6 +21,7 @@ type lease struct {
 	// These fields are not in the journal.
 	suspect    bool   // the message had Losses when the lease began
 	overdue    bool   // the consumer lives, and lets the lease expire
+	size       int32  // from SetSize
 	reportedIn uint64 // the latest request that has reported on the lease
 }
 
@@ -84,10 +84,10 @@ func (s *State) Report(now int64, r *Request) (lost []LeaseID) {
 		case it.lease.revoked:
 			lost = append(lost, report.LeaseID)
 		default:
-			it.due = now + it.duration
-			heap.Fix(&s.timers, it.heapIndex)
+			s.renew(now, it)
 		}
 	}
+	lost = append(lost, s.renewPending(now, c, r)...)
 	if r.Keep < c.lastGrant {
 		s.releaseUnreported(c, r)
 	}
@@ -98,7 +98,7 @@ func (s *State) Report(now int64, r *Request) (lost []LeaseID) {
 func (s *State) releaseUnreported(c *consumer, r *Request) {
 	unreported := map[uint64]*item{}
 	for offset, it := range c.leases { // any order: sorted below
-		if r.Keep < it.lease.request && it.lease.request < r.Number && it.lease.reportedIn < r.Number {
+		if r.Keep < it.lease.request && it.lease.request < r.Number && it.lease.reportedIn < r.Number && !slices.Contains(r.Pending, it.lease.request) {
 			unreported[offset] = it
 		}
 	}

@@ -18,6 +18,10 @@ type Request struct {
 	// of running handlers. The leases of the requests up to this number stay if they are left out.
 	Keep uint64
 
+	// Pending has the earlier requests whose responses the consumer still waits for. Their leases
+	// are renewed if they are left out.
+	Pending []uint64
+
 	Lease         int64 // the length of leases
 	MaxDeliveries int
 	Remote        bool   // the consumer can outlive the process of the broker; not encoded
@@ -25,6 +29,7 @@ type Request struct {
 }
 
 // Fields encodes or decodes a request. Version 1 has no Keep, and no outcome after GiveUp.
+// Version 3 adds Pending.
 func (r *Request) Fields(c *codec.Codec, version uint8) {
 	codec.Int(c, &r.Consumer)
 	codec.Int(c, &r.Number)
@@ -41,6 +46,11 @@ func (r *Request) Fields(c *codec.Codec, version uint8) {
 	}
 	if version >= 2 {
 		codec.Int(c, &r.Keep)
+	}
+	if version >= 3 {
+		for i := range codec.Len(c, &r.Pending, MaxPending) {
+			codec.Int(c, &r.Pending[i])
+		}
 	}
 }
 

@@ -1,0 +1,49 @@
+package consumer
+
+import (
+	"cmp"
+	"time"
+)
+
+const (
+	// PageBytes is the size after which a response of a remote Log takes no more messages.
+	PageBytes = 256 << 10
+	maxPages  = 8
+	// nearRoundTrip is the time below which one page in a round trip is fast enough.
+	nearRoundTrip = 10 * time.Millisecond
+)
+
+// A window decides how many pages a consumer gets in one round trip. For each page, the consumer
+// sends a copy of its request. The window grows while the distance takes more time than the bytes.
+type window struct {
+	pages    int
+	shortest time.Duration // of all requests for messages
+}
+
+// copiesOf returns how often to send a request for messages.
+func (w *window) copiesOf(q *Request) int {
+	if w.pages <= 1 {
+		return 1
+	}
+	const reportBytes = 8
+	size := 1
+	for _, report := range q.Reports {
+		size += reportBytes + len(report.Reason)
+	}
+	return max(min(w.pages, q.Room, 2*PageBytes/size), 1)
+}
+
+// update follows a request for some pages that has brought so many bytes. Requests should take less
+// than limit.
+func (w *window) update(pages, bytes int, took, limit time.Duration) {
+	w.shortest = min(cmp.Or(w.shortest, took), took)
+	switch {
+	case w.shortest < nearRoundTrip:
+		pages = 1
+	case took > min(4*w.shortest, limit):
+		pages /= 2
+	case took < min(2*w.shortest, limit/2):
+		pages *= 2
+	}
+	w.pages = min(pages, 2*bytes/PageBytes+1, maxPages)
+}
