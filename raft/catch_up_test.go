@@ -108,10 +108,11 @@ func TestSnapshotsFillTheLink(t *testing.T) {
 		bandwidth    int64
 		delay, limit time.Duration
 	}{
-		"many groups":      {30, 400_000, 1_200_000, time.Millisecond, 11 * time.Second},
-		"slow link":        {1, 2_500_000, 250_000, time.Millisecond, 11 * time.Second},
-		"very slow link":   {1, 600_000, 30_000, time.Millisecond, 30 * time.Second},
-		"fast and distant": {1, 24_000_000, 125_000_000, 40 * time.Millisecond, 1500 * time.Millisecond},
+		"many groups":       {30, 400_000, 1_200_000, time.Millisecond, 11 * time.Second},
+		"slow link":         {1, 2_500_000, 250_000, time.Millisecond, 11 * time.Second},
+		"very slow link":    {1, 600_000, 30_000, time.Millisecond, 30 * time.Second},
+		"a piece takes 5 s": {1, 300_000, 12_000, time.Millisecond, 90 * time.Second},
+		"fast and distant":  {1, 24_000_000, 125_000_000, 40 * time.Millisecond, 1500 * time.Millisecond},
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Run(t, sim.Config{Faults: sim.Faults{Delay: sim.Constant(tt.delay), Bandwidth: tt.bandwidth}}, func(w *sim.World) {

@@ -29,7 +29,7 @@ func (r *replica) startFetch() {
 	f := &snapshot.Fetch{
 		Info: r.core.OfferedSnapshot, Source: r.target(r.core.Leader()), Requests: &r.requests,
 		Heartbeat: r.config.Heartbeat, Election: r.config.Election, Now: r.host.now,
-		Local: r.stateForFetch,
+		Local: r.stateForFetch, LastError: r.snapshots.lastError,
 	}
 	r.workers.Go(func() {
 		err := fmt.Errorf("%w: the storage ended the goroutine that called it", snapshot.ErrSave) // if fetch never returns
