@@ -39,6 +39,8 @@ const (
 	maxAppendBytes      = 1 << 20 // in one message
 	maxInflightMessages = 256     // before the follower replies
 	maxInflightBytes    = 8 << 20 // before the follower replies
+
+	inflightRoundTrip = 40 * time.Millisecond // a farther follower gets more messages
 )
 
 // A Config is the configuration of a Node. Transport, Storage and StateMachine are
@@ -248,7 +250,7 @@ func (c *Config) coreConfig(disk uint64) core.Config {
 		ID: c.Transport.Local(), Disk: disk, Voters: c.Voters, Learners: c.Learners,
 		Heartbeat: c.Heartbeat, Election: c.Election, Seed: c.Seed,
 		MaxAppendBytes: maxAppendBytes, MaxInflightMessages: maxInflightMessages, MaxInflightBytes: maxInflightBytes,
-		Confirmations: true,
+		InflightRoundTrip: inflightRoundTrip, Confirmations: true,
 	}
 	if c.LeaseReads {
 		config.Lease = c.Election - c.MaxClockDrift

@@ -55,7 +55,7 @@ func (c *Core) maybeRequestConfirmation(p *peer) {
 	}
 	p.confirmationRequested = c.now
 	m := Message{Kind: MsgConfirm, To: p.name, Term: c.term, Round: c.leaderState.round}
-	if c.isStuck(p) {
+	if c.isStuck(p, c.stuckTimeout()) {
 		m.Hint = 1
 	}
 	c.send(m)
@@ -104,10 +104,11 @@ func (c *Core) LastConfirmation() time.Duration { return max(c.lastContact, c.la
 // lastHeard returns the time of the latest reply of any kind.
 func (p *peer) lastHeard() time.Duration { return max(p.lastReply, p.lastConfirmation) }
 
-// isStuck reports whether a peer has sent confirmations in place of progress for stuckTimeout.
-func (c *Core) isStuck(p *peer) bool {
+// isStuck reports whether a peer has sent confirmations in place of progress for some time. The
+// leader does not see the progress of a snapshot.
+func (c *Core) isStuck(p *peer, limit time.Duration) bool {
 	confirms := c.now-p.lastConfirmation <= 2*c.config.Election
-	return p.withoutProgress.elapsed(c.now) >= c.stuckTimeout() && confirms
+	return p.withoutProgress.elapsed(c.now) >= limit && confirms && p.state != NeedsSnapshot
 }
 
 // StuckReason tells an operator that confirmations arrive, but that replication has made no progress
@@ -117,24 +118,31 @@ func (c *Core) StuckReason() string {
 	if c.role == Follower && c.leader != "" && c.leaderIsStuck && c.lastConfirmation > c.lastContact {
 		return fmt.Sprintf("replication from leader %q is stuck, although small calls have arrived: %s", c.leader, advice)
 	}
-	if c.role != Leader {
-		return ""
+	if stuck := c.stuckPeers(c.stuckTimeout()); len(stuck) > 0 {
+		return fmt.Sprintf("replication to %s is stuck, although small calls have arrived: %s", strings.Join(stuck, ", "), advice)
 	}
-	var stuck []string
-	for _, p := range c.peers {
-		if c.isStuck(p) {
-			stuck = append(stuck, p.name)
-		}
-	}
-	if len(stuck) == 0 || c.majorityMakesProgress() {
-		return ""
-	}
-	return fmt.Sprintf("replication to %s is stuck, although small calls have arrived: %s", strings.Join(stuck, ", "), advice)
+	return ""
 }
 
-func (c *Core) majorityMakesProgress() bool {
+// stuckPeers returns the followers that have been stuck for some time, unless a majority makes progress.
+func (c *Core) stuckPeers(limit time.Duration) (names []string) {
+	if c.role != Leader {
+		return nil
+	}
+	for _, p := range c.peers {
+		if c.isStuck(p, limit) {
+			names = append(names, p.name)
+		}
+	}
+	if len(names) == 0 || c.majorityProgressedWithin(limit) {
+		return nil
+	}
+	return names
+}
+
+func (c *Core) majorityProgressedWithin(limit time.Duration) bool {
 	return c.quorumValue(func(p *peer) uint64 {
-		if p != nil && p.withoutProgress.elapsed(c.now) >= c.stuckTimeout() {
+		if p != nil && p.withoutProgress.elapsed(c.now) >= limit {
 			return 0
 		}
 		return 1

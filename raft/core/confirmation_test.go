@@ -68,3 +68,16 @@ func TestReadOvertakesALongQueue(t *testing.T) {
 	}
 	require.Equal(t, s.config.Election, s.now-began)
 }
+
+func TestOnlyAStuckLeaderLetsOthersCampaignFirst(t *testing.T) {
+	for _, stuck := range []bool{false, true} {
+		s := startConfirmingLeader(t)
+		for s.role == Leader {
+			s.nextHeartbeat()
+			if stuck && s.hasRequestedConfirmation() {
+				s.receive(Message{Kind: MsgConfirmReply, From: "b", Term: s.term})
+			}
+		}
+		require.Equal(t, stuck, s.NextTick()-s.now > 2*s.config.Election)
+	}
+}

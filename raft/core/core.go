@@ -75,6 +75,9 @@ type Config struct {
 	// driver can deliver that message and its reply ahead of queued entries. A leader then keeps its
 	// followers while other messages wait for up to six election timeouts.
 	Confirmations bool
+	// InflightRoundTrip, unless it is 0, is the round trip for which MaxInflightMessages is meant.
+	// For a farther follower, that limit grows in proportion.
+	InflightRoundTrip time.Duration
 }
 
 // A Core is one node of the protocol. The package documentation shows how to use it. It
@@ -411,7 +414,7 @@ func (c *Core) setLeader(name string, group uint64) {
 	c.leaderMatchIndex = c.commitIndex
 	c.ackPending, c.ackRound = false, 0 // the rounds of another leader mean nothing to this one
 	c.OfferedSnapshot = SnapshotInfo{}
-	c.votesWithoutLeader = 0
+	c.votesWithoutLeader, c.yieldedTerm = 0, 0
 	c.electionTimeout = c.electionTimeoutFor(name, group)
 }
 

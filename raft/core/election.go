@@ -137,13 +137,15 @@ func (c *Core) handleVoteRequest(m *Message) {
 	c.send(reply)
 }
 
-// yieldTo leaves the next election to a node that gets the pre-vote of this one, if the last
-// election had no winner. Random timeouts alone split the votes again and again if a round trip
-// is nearly as long as they are. Of two equal pre-candidates, the lower name continues. A node
-// yields once in a term, because the other one may be unable to win.
+// yieldTo leaves the next election to a node that gets the pre-vote of this one, if both are equal
+// pre-candidates or the last election had no winner. Timeouts alone split the votes if a message or
+// a dial takes longer than their difference. Of two equal pre-candidates, the lower name continues.
+// Until it hears from a leader, a node yields once in a term, because the other may be unable to win.
 func (c *Core) yieldTo(m *Message) {
 	sameLog := m.Index == c.log.last() && m.LogTerm == c.log.lastTerm()
-	if c.votesWithoutLeader == 0 || c.yieldedTerm >= m.Term || c.role == PreCandidate && sameLog && c.config.ID < m.From {
+	equals := c.role == PreCandidate && sameLog
+	maySplit := equals || c.votesWithoutLeader > 0
+	if !maySplit || c.yieldedTerm >= m.Term || equals && c.config.ID < m.From {
 		return
 	}
 	if c.role == PreCandidate {

@@ -213,6 +213,7 @@ func runFuzz(t *testing.T, data []byte) (rested int) {
 	m := &fuzzRun{t: t, bytes: data, now: time.Hour, committed: map[uint64]Entry{}}
 	config := testConfig
 	config.MaxAppendBytes, config.MaxInflightMessages = 100, 3
+	config.Confirmations = true
 	state := State{Hard: HardState{Term: 3, Commit: 1}, Entries: logOf(abc, 1, 2, 2)}
 	switch b := m.byte(); {
 	case b&1 != 0:

@@ -168,3 +168,21 @@ func TestSkippedRepliesWithShortElectionTimeouts(t *testing.T) {
 		}
 	}
 }
+
+func TestWindowGrowsWithDistanceButNotWithQueues(t *testing.T) {
+	config := testConfig
+	config.MaxInflightMessages, config.InflightRoundTrip = 4, 40*time.Millisecond
+	for want, roundTrips := range map[int][]time.Duration{4: {1, 200}, 20: {300, 200}} {
+		s := startLeader(t, config)
+		for _, roundTrip := range roundTrips {
+			round := s.nextHeartbeat()[0].Round
+			s.now += roundTrip * time.Millisecond
+			s.receive(Message{Kind: MsgHeartbeatReply, From: "b", Term: s.term, Round: round, Index: s.LastIndex(), Hint: s.LastIndex()})
+		}
+		for range 40 {
+			_, err := s.Propose(s.now, []Entry{{}})
+			require.NoError(t, err)
+		}
+		require.Equal(t, want, s.peer("b").inflight.n)
+	}
+}

@@ -88,7 +88,7 @@ func (c *Core) tickLeader() {
 	c.expireJoiningVoters()
 	if c.now >= l.heartbeatDue {
 		if !c.hasQuorum() {
-			c.becomeFollower(c.term, "") // so that clients look for another leader (section 6.2)
+			c.stepDown() // so that clients look for another leader (section 6.2)
 			return
 		}
 		c.requestCommitSave()
@@ -101,6 +101,16 @@ func (c *Core) tickLeader() {
 				c.sendHeartbeat(p)
 			}
 		}
+	}
+}
+
+// stepDown ends the leadership of a node that has lost its majority. If its entries were stuck, it lets
+// the others campaign first, because it would win with its longer log and be stuck again.
+func (c *Core) stepDown() {
+	wasStuck := len(c.stuckPeers(c.stuckTimeout()/2)) > 0
+	c.becomeFollower(c.term, "")
+	if wasStuck {
+		c.electionDeadline += 3 * c.config.Election
 	}
 }
 

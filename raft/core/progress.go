@@ -63,7 +63,8 @@ type peer struct {
 	matchRound          uint64 // the latest round when matchIndex increased
 	ignoreRejectsBefore uint64 // ignore rejected appends of earlier rounds; see handleReject
 
-	inflight inflightWindow
+	inflight  inflightWindow
+	roundTrip time.Duration // the shortest of a heartbeat; 0 if it is unknown
 
 	// See confirmation.go. A heartbeat that needs a reply starts both stopwatches.
 	withoutReply          stopwatch     // until any reply other than a confirmation

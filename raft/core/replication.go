@@ -17,7 +17,7 @@ const catchUpBytes = 64 << 10
 // there are no entries to send.
 func (c *Core) sendAppend(p *peer, always bool) {
 	for !p.probeSent && p.state != NeedsSnapshot {
-		if p.state == Replicating && (p.inflight.n >= c.config.MaxInflightMessages || p.inflight.bytes >= c.config.MaxInflightBytes) {
+		if p.state == Replicating && c.isWindowFull(p) {
 			return
 		}
 		last := c.log.last()
@@ -49,6 +49,28 @@ func (c *Core) sendAppend(p *peer, always bool) {
 		}
 		p.nextIndex += uint64(len(entries))
 		p.inflight.add(p.nextIndex-1, SizeOf(entries))
+	}
+}
+
+// isWindowFull reports whether further entries have to wait for a reply of the follower.
+func (c *Core) isWindowFull(p *peer) bool {
+	messages := int64(c.config.MaxInflightMessages)
+	if near := c.config.InflightRoundTrip; near > 0 && p.roundTrip > near {
+		messages = messages * int64(p.roundTrip) / int64(near)
+	}
+	return int64(p.inflight.n) >= messages || p.inflight.bytes >= c.config.MaxInflightBytes
+}
+
+// measureRoundTrip takes a sample from the reply to a heartbeat. Only the shortest one counts, because
+// the time in queues must not enlarge the window.
+func (c *Core) measureRoundTrip(p *peer, round uint64) {
+	l := &c.leaderState
+	if round == 0 || round > l.round || l.round-round >= maxRounds {
+		return
+	}
+	sample := max(c.now-l.roundSentAt[round%maxRounds], 1)
+	if p.roundTrip == 0 || sample < p.roundTrip {
+		p.roundTrip = sample
 	}
 }
 
@@ -99,6 +121,7 @@ func (c *Core) replaceDisk(p *peer, m *Message) bool {
 // have arrived. If entries are missing that were sent before the heartbeat, the leader
 // sends them again. Many rounds may be on their way at the same time.
 func (c *Core) handleHeartbeatReply(p *peer, m *Message) {
+	c.measureRoundTrip(p, m.Round)
 	if m.Round > p.probeRound {
 		p.probeSent = false
 	}

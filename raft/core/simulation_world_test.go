@@ -128,7 +128,7 @@ func newSimWorld(plan simPlan) *simWorld {
 		n.config = Config{
 			ID: name, Heartbeat: plan.heartbeat, Election: plan.election,
 			MaxAppendBytes: plan.appendBytes, MaxInflightMessages: plan.inflight, MaxInflightBytes: 1 << 20,
-			Confirmations: !plan.mixedReleases || w.chance(0.6),
+			Confirmations: !plan.mixedReleases || w.chance(0.6), InflightRoundTrip: plan.election / 100,
 		}
 		if i < plan.voters+plan.learners {
 			n.config.Voters, n.config.Learners = voters, learners

@@ -19,3 +19,15 @@ func TestPreCandidateYieldsOnceAfterASplitVote(t *testing.T) {
 	require.Equal(t, Follower, roleAfterPreVote(3))
 	require.Equal(t, PreCandidate, roleAfterPreVote(3), "b has had its chance")
 }
+
+func TestEqualPreCandidateYieldsWheneverItsLeaderIsSilent(t *testing.T) {
+	config := testConfig
+	config.ID = "c"
+	s := startTestNode(t, config, State{Hard: HardState{Term: 5}, Entries: logOf(abc, 1, 2)})
+	for range 2 {
+		s.receive(Message{Kind: MsgHeartbeat, From: "a", Term: 5})
+		s.become(PreCandidate)
+		s.receive(Message{Kind: MsgPreVote, From: "b", Term: 6, Index: 2, LogTerm: 2})
+		require.Equal(t, Follower, s.Role())
+	}
+}
