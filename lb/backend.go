@@ -47,7 +47,7 @@ type State uint8
 const (
 	Available State = iota // gets calls
 	Unhealthy              // SetHealth, usually called by a Checker, reported it unhealthy
-	Ejected                // gets no calls for a while, because calls to it failed
+	Ejected                // is only the last resort for a while, because calls to it failed
 	Draining               // gets no new calls until Resume
 )
 
@@ -109,7 +109,8 @@ type backend struct {
 	streams       atomic.Int64 // calls in flight that have been answered
 	latency       latencyEstimate
 	failures      atomic.Uint32 // in a row
-	unreachable   atomic.Bool   // the latest call got no connection
+	failedCall    atomic.Bool   // the latest call has failed or was throttled
+	failedDial    atomic.Uint64 // 0 unless the latest call got no connection; higher for a later one
 	throttling    throttling
 	intervalCalls callCounts // of the current EjectionConfig.Interval
 	_             [64]byte

@@ -25,7 +25,7 @@ func (s *snapshot) choose(b *Balancer, r *Request, now int64) *backend {
 	case maglev:
 		return s.chooseInMaglev(b, r)
 	}
-	return s.callPolicyFunc(b, r)
+	return s.callPolicyFunc(b, r, math.MaxUint64)
 }
 
 // load returns the calls in flight to a backend, divided by its share.
@@ -105,117 +105,4 @@ func (s *snapshot) lowestLatencyOfFour(b *Balancer, now int64) *backend {
 		}
 	}
 	return s.aliases[best].backend
-}
-
-// chooseUntried returns a backend that is not in r.Tried, and adds it. Once all backends in
-// use have been tried, it returns an untried backup. Once those have been tried as well, it
-// returns any backend that has not refused this attempt, an ejected one last, or nil if there is none.
-func (s *snapshot) chooseUntried(b *Balancer, r *Request, now int64) *backend {
-	refused := r.refusedBackends()
-	if r.Tried == nil {
-		r.Tried = refused
-	}
-	if r.failedDials() == maxFailedDials-1 && b.policy != policyFunc {
-		if be := s.takeReachable(b, r.Tried); be != nil {
-			return be
-		}
-	}
-	if !r.Tried.containsAll(s.backends) {
-		return s.takeUntried(b, r, now)
-	}
-	if be := s.takeUntriedBackup(b.random(), r.Tried); be != nil {
-		return be
-	}
-	if r.Tried == refused {
-		return s.takeEjected(r.refused)
-	}
-	if r.Tried = refused; r.Tried == nil {
-		return s.choose(b, r, now)
-	}
-	return s.chooseUntried(b, r, now)
-}
-
-// takeReachable chooses the backend for the last dial of a request, and adds it to tried. It is a random
-// untried one whose latest dial has not failed: one in use, or else a backup with the best priority.
-// The result is nil if there is none.
-func (s *snapshot) takeReachable(b *Balancer, tried *Tried) *backend {
-	isCandidate := func(be *backend) bool { return !be.unreachable.Load() && !tried.contains(be) }
-	be := drawFromBestPriority(b, s.backends, isCandidate)
-	if be == nil {
-		be = drawFromBestPriority(b, s.backups, isCandidate)
-	}
-	if be != nil {
-		tried.add(be)
-	}
-	return be
-}
-
-// drawFromBestPriority returns a random one of the candidates with the best priority, or nil.
-func drawFromBestPriority(b *Balancer, backends []*backend, isCandidate func(*backend) bool) (drawn *backend) {
-	var count uint64
-	for _, be := range backends {
-		if drawn != nil && be.priority() > drawn.priority() || !isCandidate(be) {
-			continue
-		}
-		if drawn != nil && be.priority() < drawn.priority() {
-			count = 0
-		}
-		count++
-		if b.random()%count == 0 {
-			drawn = be
-		}
-	}
-	return drawn
-}
-
-// takeUntried returns a backend in use that is not in r.Tried, and adds it. It asks the policy a few
-// times before it takes any untried one.
-func (s *snapshot) takeUntried(b *Balancer, r *Request, now int64) *backend {
-	for range 4 {
-		if be := s.choose(b, r, now); be == nil || r.Tried.add(be) {
-			return be
-		}
-	}
-	start := int(b.random() % uint64(len(s.backends)))
-	for i := range s.backends {
-		if be := s.backends[(start+i)%len(s.backends)]; r.Tried.add(be) {
-			return be
-		}
-	}
-	return s.backends[start] // concurrent attempts have just taken the last untried ones
-}
-
-// takeUntriedBackup returns a random one of the untried backups with the best priority, and adds it to
-// tried. It returns nil if all have been tried.
-func (s *snapshot) takeUntriedBackup(random uint64, tried *Tried) *backend {
-	var untried []*backend
-	for _, be := range s.backups {
-		if len(untried) > 0 && be.priority() != untried[0].priority() {
-			break
-		}
-		if !tried.contains(be) {
-			untried = append(untried, be)
-		}
-	}
-	if len(untried) == 0 {
-		return nil
-	}
-	be := untried[random%uint64(len(untried))]
-	tried.add(be)
-	return be
-}
-
-// takeEjected returns an ejected backend that has not refused, or nil if there is none. The backend may
-// have recovered, for example during a rolling restart. If only a guard other than a breaker keeps the
-// call from a backend that works, the call must not fail on a broken one. Then only RoundTripper goes on,
-// and only to backends whose latest dial has failed.
-func (s *snapshot) takeEjected(refused *refusals) *backend {
-	for _, be := range s.ejected {
-		isHarmless := refused.failsOver && be.unreachable.Load()
-		if (isHarmless || !refused.byGuard) && refused.backends.add(be) {
-			refused.tookEjected = true
-			return be
-		}
-	}
-	return nil
 }

@@ -1,17 +1,14 @@
 package lb
 
 import (
+	"cmp"
 	"context"
-	"crypto/tls"
 	"errors"
-
-	"github.com/parley-go/parley/internal/callerror"
-	"github.com/parley-go/parley/internal/httpwrap"
 )
 
 // Do picks a backend, calls f with it, and reports the result to the Balancer. If the guard of one
-// backend refuses the call, such as an open breaker, Do goes on with the next backend. It returns the
-// refusal only if all backends have refused.
+// backend refuses the call, such as an open breaker, Do goes on with the next backend: see
+// Failover in the package comment.
 //
 // Do does not repeat calls that have failed: package retry does. That includes the error of a failed
 // connection, because f may have made another call before.
@@ -24,17 +21,14 @@ func Do[T any](ctx context.Context, b *Balancer, r Request, f func(ctx context.C
 		pick, err := b.Pick(r)
 		if err != nil {
 			var zero T
-			if refusal != nil {
-				err = refusal
-			}
-			return zero, err
+			return zero, cmp.Or(refusal, err)
 		}
 		result, err := callBackend(ctx, &pick, f)
-		if !callerror.IsRejected(err) || !isRefusal(ctx, err) {
-			return result, b.allowFailover(r, err)
+		goOn, err := r.failOver(ctx, pick.backend, err, false)
+		if !goOn {
+			return result, err
 		}
 		refusal = err
-		r.refusedBy(pick.backend, err)
 	}
 }
 
@@ -52,27 +46,4 @@ func callBackend[T any](ctx context.Context, pick *Pick, f func(ctx context.Cont
 	err = errDidNotReturn
 	defer func() { pick.end(ctx, err) }()
 	return f(ctx, pick.Backend())
-}
-
-// isRefusal reports whether there was no connection, or a guard on the caller's side has refused the
-// call. Another backend may take the call then. A RequestError is no refusal, because the backend may
-// have received a part of the request.
-func isRefusal(ctx context.Context, err error) bool {
-	if err == nil || ctx.Err() != nil || !callerror.SafeToRepeat(err) {
-		return false
-	}
-	_, invalid := callerror.Find[*httpwrap.RequestError](err)
-	return !invalid
-}
-
-// allowFailover tells package retry that an invalid certificate is not the final result, if there
-// is another backend for the request.
-func (b *Balancer) allowFailover(r Request, err error) error {
-	if _, ok := callerror.Find[*tls.CertificateVerificationError](err); !ok {
-		return err
-	}
-	if r.Tried != nil && r.Tried.hasUntried.Load() || r.Tried == nil && b.Stats().Backends > 1 {
-		return callerror.OfOneBackend(err)
-	}
-	return err
 }

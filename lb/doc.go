@@ -39,9 +39,30 @@
 //   - A [Checker] checks the health of each backend over HTTP, TCP or gRPC.
 //   - A [Report] is for the other side: it serves the health of your own service.
 //
-// A Balancer also notices failing backends by itself. After 5 failures in a row it
-// ejects a backend: the backend gets no calls for 10 seconds, and longer the next
-// time. [EjectionConfig] changes this.
+// A Balancer also has outlier detection. After 5 failures in a row it ejects a backend for
+// 10 seconds, and longer the next time: see [EjectionConfig]. An ejection lasts even if the
+// backend recovers, so a quick rolling restart puts several times the load on the others.
+//
+// # Failover
+//
+// A call is refused if its dial fails, or if a guard on your own side rejects it: a circuit
+// breaker, a bulkhead or a rate limit. Each attempt of [Do] and [RoundTripper] follows this rule:
+//
+//  1. Order. It asks the backends in use, then the backups, then those that earlier attempts have
+//     tried, and last the ejected ones, also the untried first. It asks none twice, and no unhealthy
+//     or draining one. Of a priority that is out of use because of Config.PanicThreshold, it asks
+//     only the ejected ones. In panic mode, unhealthy and ejected backends are in use as well.
+//  2. End. It stops when a backend may have received the call, or after six failed dials, each of
+//     which it waits for. Do stops after one, and returns that error.
+//  3. Busy. If a rate limit or a bulkhead has refused the call for a working backend, it leaves out
+//     each ejected backend whose latest result, if repeated, would fail the call. A backend
+//     counts as working unless it is ejected or its latest dial has failed.
+//  4. Error. If no backend takes the call, it returns the refusal that is best for a retry: the
+//     rate limit of a working backend, then a failed dial, another rate limit, a full bulkhead,
+//     and an open breaker. The first also includes a failed dial to an available backend.
+//  5. Last dial. Of the backends in use and the backups, the sixth dial goes to the one whose dial
+//     has failed longest ago, or not at all. So failing requests reach each of them in turn, and
+//     an old failure never keeps away the call that would show a recovery.
 //
 // # What to know
 //
@@ -49,9 +70,7 @@
 //     [AvoidTried] and [Tried] send each attempt to a different backend. For requests that are
 //     not idempotent, such as payments, the backends then need a shared retry.Store. Otherwise
 //     a request can be carried out twice.
-//   - Calls that your own side refuses, such as an open circuit breaker or a rate limit, go to
-//     the next backend. With [RoundTripper], so do requests that cannot connect, up to five
-//     times. Neither refused nor cancelled calls count as failures.
+//   - Calls that a guard rejects or that the caller cancels do not count as failures.
 //     [docs/resilience.md] shows the layers of a call in the right order.
 //   - A backend that answers 429 is not ejected. LatencyAware, PowerOfTwo and LeastConnections
 //     send it few calls. The other policies keep their shares and keys.
@@ -59,6 +78,8 @@
 //     counts as in flight forever.
 //   - If too few backends are healthy, the Balancer uses the unhealthy ones as well, so
 //     that the remaining ones are not overloaded. See Config.PanicThreshold.
+//     Their breakers count these calls, and may stay open longer after an outage. So may those
+//     of ejected backends that get calls as the last resort.
 //   - A backend that joins or recovers gets few calls at first. See Config.SlowStart.
 //   - Each Balancer learns only from its own calls. Clients do not share what they know.
 //   - Pick and Done take well below a microsecond and do not allocate.

@@ -180,7 +180,7 @@ func (b *Balancer) hasAlternativeTo(be *backend) bool {
 		if other == be || other.state() != Available {
 			continue
 		}
-		if !other.unreachable.Load() || other.failures.Load() < fewFailures {
+		if other.failedDial.Load() == 0 || other.failures.Load() < fewFailures {
 			return true
 		}
 		isLast = false

@@ -24,11 +24,10 @@ import (
 // uses such a proxy, that header therefore names the backend. If a round tripper of another library
 // hides the transport, clear Request.Host there.
 //
-// If next cannot connect to a backend, or a guard in next such as an open breaker refuses the request,
-// the request goes to the next backend. That is safe with every method, because nothing was sent. The
-// RoundTripper returns such an error once it has tried each backend, or could not connect to six. A
-// breaker.Breaker in next counts only the first failed dial of a request. As for every
-// http.RoundTripper, next must make a single HTTP transaction, so it must not follow redirects.
+// If a dial fails, or a guard in next refuses the request, the request goes to the next backend with any
+// method: see Failover in the package comment. After a failed TLS handshake, or if a reused connection
+// breaks, only a retry goes on. A breaker.Breaker in next counts only the first failed dial of a
+// request, so it opens late in an outage. next must make a single HTTP transaction, without redirects.
 //
 // Status 500 and above counts as a failure of the backend, except 501 and 505. A backend that answers
 // 429 is not ejected, but LatencyAware, LeastConnections and PowerOfTwo send it fewer calls. A
@@ -94,10 +93,7 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 			if forwarded.Body != nil {
 				forwarded.Body.Close() // a RoundTripper must always close the body
 			}
-			if refusal != nil {
-				err = refusal
-			}
-			return nil, err
+			return nil, cmp.Or(refusal, err)
 		}
 		var heldBack *[]failedDial
 		if r.followsFailedDial() {
@@ -111,15 +107,11 @@ func (t *roundTripper) RoundTrip(req *http.Request) (*http.Response, error) {
 				dial.backend.recordFailure(dial.version, true)
 			}
 		}
-		if !isRefusal(ctx, err) {
-			return resp, t.balancer.allowFailover(r, err)
+		goOn, err := r.failOver(ctx, pick.backend, err, true)
+		if !goOn {
+			return resp, err
 		}
-		r.refusedBy(pick.backend, err)
-		r.refused.failsOver = true
-		refusal = r.refused.refusalToReturn(refusal, err)
-		if r.failedDials() == maxFailedDials {
-			return nil, refusal
-		}
+		refusal = err
 		if attempt, err = bodies.Repeat(); err != nil {
 			return nil, refusal
 		}

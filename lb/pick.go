@@ -15,11 +15,11 @@ type Request struct {
 	// random backends. Other policies ignore it.
 	Key string
 	// Tried holds the backends that earlier attempts of this request were sent to. Pick
-	// avoids them while there are others, and adds the backend that it picks. Leave it
-	// nil if the request is sent only once.
+	// avoids them while others are available, and adds the backend that it picks. Leave
+	// it nil if the request is sent only once.
 	Tried *Tried
 
-	refused *refusals // nil until a backend has refused this attempt
+	failover *failover // nil until a backend has refused this attempt
 }
 
 // A Pick is the backend chosen for one call. Call Done when the call has ended. A Pick
@@ -45,17 +45,16 @@ func (b *Balancer) Pick(r Request) (Pick, error) {
 		return Pick{}, ErrNoBackends
 	}
 	var be *backend
-	if r.Tried == nil && r.refused == nil {
+	if r.Tried == nil && r.failover == nil {
 		be = s.choose(b, &r, now)
 	} else {
-		tried := r.Tried // chooseUntried may replace it
-		be = s.chooseUntried(b, &r, now)
-		if tried != nil {
-			if be != nil && r.refused != nil {
-				tried.add(be)
-			}
-			tried.hasUntried.Store(!tried.containsAll(s.backends) || !tried.containsAll(s.backups))
+		be = s.chooseNext(b, r, now)
+	}
+	if r.Tried != nil {
+		if be != nil {
+			r.Tried.add(be)
 		}
+		r.Tried.hasUntried.Store(!r.Tried.containsAll(s.backends) || !r.Tried.containsAll(s.backups))
 	}
 	if be == nil {
 		return Pick{}, ErrNoBackends
@@ -153,8 +152,13 @@ func (p *Pick) endOrHoldBack(ctx context.Context, err error, heldBack *[]failedD
 		return
 	}
 	unreachable := err != nil && callerror.Of(ctx, err) == callerror.NotSent
-	if o != canceled && be.unreachable.Load() != unreachable {
-		be.unreachable.Store(unreachable)
+	if failed := o != success || unreachable; o != canceled && (failed || be.failedCall.Load()) {
+		be.failedCall.Store(failed)
+	}
+	if unreachable {
+		be.failedDial.Store(b.failedDials.Add(1))
+	} else if o != canceled && be.failedDial.Load() != 0 {
+		be.failedDial.Store(0)
 	}
 	if b.measuresLatency {
 		end := b.now()

@@ -108,7 +108,8 @@ type ConsistentHash struct {
 // Maglev sends requests with equal keys to the same backend. It spreads the keys more evenly
 // than ConsistentHash and is faster, but moves a few more keys than necessary when backends
 // change, and does not limit the load of a backend. It ignores weights, zones and slow start
-// (Eisenbud et al., "Maglev: a fast and reliable software network load balancer", 2016).
+// (Eisenbud et al., "Maglev: a fast and reliable software network load balancer", 2016). Each
+// ejection rebuilds its table, which takes milliseconds.
 type Maglev struct{}
 
 func (RoundRobin) kind() policyKind       { return roundRobin }

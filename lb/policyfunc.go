@@ -48,13 +48,16 @@ func newCandidates(backends []*backend, shares []float64) []Candidate {
 	return candidates
 }
 
-// callPolicyFunc returns the untried backend that the user's function chooses, or nil.
-func (s *snapshot) callPolicyFunc(b *Balancer, r *Request) *backend {
+// callPolicyFunc returns the untried backend that the user's function chooses, or nil. It prefers
+// candidates whose failedDial is at most maxFailedDial.
+func (s *snapshot) callPolicyFunc(b *Balancer, r *Request, maxFailedDial uint64) *backend {
 	candidates := s.candidates
 	if r.Tried != nil {
-		isTried := func(c Candidate) bool { return r.Tried.contains(c.backend) }
-		if untried := slices.DeleteFunc(slices.Clone(candidates), isTried); len(untried) > 0 {
-			candidates = untried
+		isLeftOut := func(c Candidate) bool {
+			return c.backend.failedDial.Load() > maxFailedDial || r.Tried.contains(c.backend)
+		}
+		if rest := slices.DeleteFunc(slices.Clone(candidates), isLeftOut); len(rest) > 0 {
+			candidates = rest
 		}
 	}
 	i := b.config.Policy.(PolicyFunc)(*r, candidates)

@@ -13,7 +13,7 @@ import (
 // attempt goes to a different one. The zero value is ready to use. Use one for each request, in
 // [Request].Tried. It is safe for concurrent use, so that attempts may overlap.
 //
-// Once every backend has been tried, all may be chosen again.
+// Once every available backend has been tried, all may be chosen again.
 type Tried struct {
 	mu         sync.Mutex
 	backends   *backendSet // a pointer keeps Tried comparable

@@ -2,6 +2,9 @@ package retry_test
 
 import (
 	"context"
+	"errors"
+	"io"
+	"net"
 	"net/http"
 	"testing"
 	"testing/synctest"
@@ -100,4 +103,34 @@ func TestDeadlineKeepsTheErrorOfAnEarlierAttempt(t *testing.T) {
 		require.True(t, exhausted.Timeout())
 		require.False(t, callerror.IsAnswer(err), "a breaker around the retries still counts a failure")
 	})
+}
+
+func TestDeadlineShowsAnEarlierErrorOnlyIfItsAttemptCameAsFar(t *testing.T) {
+	refused := &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+	dialTimeout := &net.OpError{Op: "dial", Err: context.DeadlineExceeded}
+	for _, test := range []struct {
+		earlier     []error
+		last, shown error
+	}{
+		{[]error{refused}, context.DeadlineExceeded, nil},
+		{[]error{refused}, dialTimeout, refused},
+		{[]error{io.EOF, refused}, context.DeadlineExceeded, io.EOF},
+		{[]error{context.DeadlineExceeded, refused}, dialTimeout, nil},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			attempt := -1
+			err := retry.Run(ctx, retry.Policy{}, func(ctx context.Context) error {
+				if attempt++; attempt < len(test.earlier) {
+					return test.earlier[attempt]
+				}
+				<-ctx.Done()
+				return test.last
+			})
+			for _, earlier := range []error{refused, io.EOF} {
+				require.Equal(t, earlier == test.shown, errors.Is(err, earlier), "%v: %v", test, err)
+			}
+		})
+	}
 }

@@ -46,7 +46,7 @@
 // request can cause nine calls. Put a circuit breaker inside the retries, so that an open
 // breaker ends them at once. Put a rate limit outside of them, so that a request waits only
 // once. If the service also counts repeated attempts toward its limit, put the rate limit
-// inside, where it tells the retries how long to wait.
+// inside, where it tells the retries how long to wait. Each such wait uses an attempt.
 //
 // A Deduplicator keeps responses in the memory of one process. If a service has several
 // servers, give them a shared [Store], such as that of package retry/redis. Otherwise a

@@ -19,7 +19,8 @@ import (
 // breaker.Breaker for the service, so that calls fail at once while the whole service is down.
 // The balancer deals with single servers that fail. While a server is left that has not failed since
 // the last success, Config.Consecutive counts failures in a row as one. A window leaves them out only
-// while all of them come from one server.
+// while all of them come from one server. So a breaker without a window may stay closed while most calls
+// fail. One with a window opens at its FailureRate, and then also rejects calls that would have succeeded.
 //
 // If the guard rejects a call, the error matches breaker.ErrRejected, and its code is Unavailable.
 // The package documentation says which codes of other errors count as failures.
