@@ -68,7 +68,20 @@ func (a *archive) summary() (decided, checkpoint uint64, bytes int64) {
 	return a.base + uint64(len(a.decisions)), a.checkpoint.number, a.bytes
 }
 
-func (a *archive) historyFrom(number uint64) *history {
+// encodedHistory answers a fetch of decisions.
+func (a *archive) encodedHistory(f fetch) ([]byte, error) {
+	limit := int64(fetchBytes)
+	if f.piece == doubleHistory {
+		limit *= 2
+	}
+	h := a.historyFrom(f.number, limit)
+	if f.piece == smallHistory && h.dataSize() > bulkSize {
+		return nil, errBulkResponse
+	}
+	return encode(h.code), nil
+}
+
+func (a *archive) historyFrom(number uint64, limit int64) *history {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if number <= a.base {
@@ -77,7 +90,7 @@ func (a *archive) historyFrom(number uint64) *history {
 	h, size := new(history), int64(0)
 	for _, m := range a.decisions[min(number-a.base-1, uint64(len(a.decisions))):] {
 		h.decisions = append(h.decisions, *m)
-		if size += decisionSize(m); size > fetchBytes || len(h.decisions) == maxFetched {
+		if size += decisionSize(m); size > limit || len(h.decisions) == maxFetched {
 			break
 		}
 	}

@@ -33,4 +33,7 @@ var (
 	errResultsDiffer = errors.New("pbft: the results of the members differ: Apply and Query must be deterministic")
 )
 
-const errUnauthorized = transport.Code("pbft: the key is not in the member's Group, or the Groups differ")
+const (
+	errUnauthorized = transport.Code("pbft: the key is not in the member's Group, or the Groups differ")
+	errBulkResponse = transport.Code("pbft: the response is too large for this call")
+)

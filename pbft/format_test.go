@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
 	"testing"
@@ -71,9 +72,34 @@ func samples() map[string]sample {
 	return all
 }
 
+func inquirySamples() map[string]sample {
+	offer := request{key: publicKey{2}, session: 3, seq: 4, after: 5, id: core.Digest{6}}
+	return map[string]sample{
+		"inquiry":       {(&inquiry{7, []request{offer}}).code, func() format { return new(inquiry).code }},
+		"inquiry-reply": {(&inquiryReply{true, []bool{false, true}}).code, func() format { return new(inquiryReply).code }},
+	}
+}
+
+func TestPeerCallsMatchTheGoldenFiles(t *testing.T) {
+	for name, kind := range map[string]peerCallKind{"inquiry": inquiryCall, "message": messageCall, "request": requestCall} {
+		encoded := encodePeerCall(kind, []byte("body"))
+		data := golden(t, "release6", "call-"+name+".bin", func() []byte { return encoded })
+		require.Equal(t, data, encoded)
+		var decoded peerCall
+		require.NoError(t, decodeUpTo(peerCallVersion, data, decoded.code))
+		require.Equal(t, peerCall{kind, []byte("body")}, decoded)
+		require.ErrorIs(t, decode(data, new(fetch).code), raft.ErrVersion, "as release 5 reads it")
+	}
+}
+
 func TestFormatsMatchTheGoldenFiles(t *testing.T) {
-	for name, s := range samples() {
-		data := golden(t, "release3", name+".bin", func() []byte { return encode(s.value) })
+	checkSamples(t, "release3", samples())
+	checkSamples(t, "release6", inquirySamples())
+}
+
+func checkSamples(t *testing.T, release string, all map[string]sample) {
+	for name, s := range all {
+		data := golden(t, release, name+".bin", func() []byte { return encode(s.value) })
 		require.Equal(t, data, encode(s.value), name)
 		decoded := s.empty()
 		require.NoError(t, decode(data, decoded), name)
@@ -154,6 +180,8 @@ func openStoredNode(t *testing.T, release string, version uint8) {
 
 func FuzzDecoders(f *testing.F) {
 	all := samples()
+	maps.Copy(all, inquirySamples())
+	f.Add(encodePeerCall(messageCall, []byte("body")))
 	for _, s := range all {
 		f.Add(encode(s.value))
 	}
@@ -167,6 +195,7 @@ func FuzzDecoders(f *testing.F) {
 		}
 		readTrailer(bytes.NewReader(data), int64(len(data)), formatVersion, new(manifest).code)
 		decodeUpTo(snapshotVersion, data, new(nodeState).code)
+		decodeUpTo(peerCallVersion, data, new(peerCall).code)
 		new(recordLog).read(raft.State{Entries: []raft.Entry{{Index: 1, Data: data}}}, 6)
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/parley-go/parley/pbft/internal/core"
 )
@@ -20,6 +21,8 @@ type waitingRequest struct {
 	excessOf *peer // the peer that has forwarded it beyond the limits
 	done     chan struct{}
 	answer   *session // set before done is closed; nil if the request is superseded
+
+	localCalls atomic.Int32 // the open calls of clients on the transport of this node
 
 	encodeOnce sync.Once
 	encoded    []byte // the signed reply
@@ -48,11 +51,24 @@ func (p *pool) find(r *request) *waitingRequest {
 	return nil
 }
 
+// waiting is like find, but takes the lock.
+func (p *pool) waiting(r *request) *waitingRequest {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.find(r)
+}
+
+// lacks reports whether an offered request is new to the node.
+func (p *pool) lacks(r *request) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	state, _ := p.sessions.lookup(r)
+	return state == fresh && p.find(r) == nil
+}
+
 // isAuthorized checks the signature, unless it was checked when the request began to wait.
 func (p *pool) isAuthorized(r *request) bool {
-	p.mu.Lock()
-	w := p.find(r)
-	p.mu.Unlock()
+	w := p.waiting(r)
 	return w != nil && w.signature == r.signature || p.authorizes(r)
 }
 
@@ -137,6 +153,19 @@ func (p *pool) count() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.queue)
+}
+
+// sizes returns the bytes of all waiting requests, and those of the bulk ones.
+func (p *pool) sizes() (all, bulk int) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, w := range p.queue {
+		all += w.size()
+		if w.size() > bulkSize {
+			bulk += w.size()
+		}
+	}
+	return all, bulk
 }
 
 // firstBatch returns the oldest requests, as many as fit into a batch.

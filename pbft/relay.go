@@ -19,6 +19,37 @@ func (n *Node) forwardWaiting() {
 	n.relay.until = n.ticks + relayTimeouts*ticksPerTimeout
 }
 
+// forward leaves a large request to the inquiries, which ask first whether a peer lacks it.
+func (n *Node) forward(r *request) {
+	var o *outgoing
+	for _, p := range n.peers {
+		if r.size() >= largeMessage && p.takesPeerCalls() {
+			continue
+		}
+		if o == nil {
+			o = outgoingRequest(r)
+		}
+		n.send(p, o)
+	}
+}
+
+// requestsToOffer leaves out the bulk requests that a local client is still sending over the same links.
+func (n *Node) requestsToOffer() (offers []request) {
+	for _, w := range n.pool.firstBatch() {
+		uploading := w.size() > bulkSize && w.localCalls.Load() > 0
+		if w.size() >= largeMessage && !uploading {
+			offers = append(offers, w.offer())
+		}
+	}
+	return offers
+}
+
+func (n *Node) forwardOffered(to *peer, offer *request) {
+	if w := n.pool.waiting(offer); w != nil {
+		n.send(to, outgoingRequest(w.request))
+	}
+}
+
 func (n *Node) relayNewRequests() {
 	primary := n.core.Primary()
 	if n.ticks >= n.relay.until || primary == n.self {
@@ -26,7 +57,7 @@ func (n *Node) relayNewRequests() {
 	}
 	for _, w := range n.pool.firstBatch() {
 		if w.arrival > n.relay.arrival && w.size() < largeMessage {
-			n.send(delivery{primary, w.statement()}, n.signer.peerService, encode(w.code))
+			n.send(n.peerAt(primary), outgoingRequest(w.request))
 		}
 		n.relay.arrival = max(n.relay.arrival, w.arrival)
 	}

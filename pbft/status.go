@@ -110,7 +110,7 @@ func (n *Node) problem() (text string) {
 		text = fmt.Sprintf("fetching checkpoint %d", n.job.manifest.number)
 	case !n.core.Ready():
 		text = fmt.Sprintf("the disk was empty, so the node waits until %d members have decided batch %d", quorum, n.core.FirstVote()-1)
-	case n.stalled > ticksPerTimeout || !n.startup.done:
+	case n.stalled > ticksPerTimeout+n.grace.ticks || !n.startup.done:
 		text = fmt.Sprintf("waiting for batch %d in view %d, which needs the votes of %d members", next, n.core.View(), quorum)
 	default:
 		return n.snapshotProblem

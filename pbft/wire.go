@@ -9,7 +9,8 @@ import (
 	"github.com/parley-go/parley/raft"
 )
 
-// formatVersion is the first byte of all that this package stores or sends, except for a nodeState.
+// formatVersion is the first byte of all that this package stores or sends, except for a nodeState
+// and a peerCall.
 const formatVersion = 1
 
 // MaxCommand is the largest size of a command or query in bytes.
@@ -75,11 +76,25 @@ type request struct {
 	signature core.Signature
 }
 
-func (r *request) codeBody(c *codec.Codec) {
+func (r *request) codeHeader(c *codec.Codec) {
 	core.Array(c, r.key[:])
 	codec.Fixed(c, &r.session)
 	codec.Int(c, &r.seq)
 	codec.Int(c, &r.after)
+}
+
+// offer returns a copy with only the fields of codeOffer.
+func (r *request) offer() request {
+	return request{key: r.key, session: r.session, seq: r.seq, after: r.after, id: r.id}
+}
+
+func (r *request) codeOffer(c *codec.Codec) {
+	r.codeHeader(c)
+	core.Array(c, r.id[:])
+}
+
+func (r *request) codeBody(c *codec.Codec) {
+	r.codeHeader(c)
 	for i := range codec.Len(c, &r.operations, maxOperations) {
 		codec.StrictBool(c, &r.operations[i].query)
 		codec.Bytes(c, &r.operations[i].data)
@@ -177,6 +192,13 @@ const (
 	fetchPiece     fetchKind = 2 // of checkpoint number; the response is the piece itself
 )
 
+// In a fetch of decisions, the field piece chooses the size of the response. Older members ignore it.
+const (
+	usualHistory  = 0 // about fetchBytes
+	smallHistory  = 1 // errBulkResponse in place of a bulk body
+	doubleHistory = 2 // about twice fetchBytes
+)
+
 // A fetch is a call from one member to another.
 type fetch struct {
 	kind   fetchKind
@@ -194,6 +216,15 @@ func (f *fetch) code(c *codec.Codec) {
 type history struct {
 	decisions  []core.Message
 	checkpoint manifest
+}
+
+// dataSize returns the bytes of the batches and hashes.
+func (h *history) dataSize() int {
+	size := len(h.checkpoint.pieces) * sha256.Size
+	for i := range h.decisions {
+		size += len(h.decisions[i].Batch.Data)
+	}
+	return size
 }
 
 func (h *history) code(c *codec.Codec) {

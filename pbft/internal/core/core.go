@@ -83,6 +83,7 @@ type Core struct {
 
 	oldest uint64 // the requests for which the timer runs
 	age    int    // ticks since they became the oldest, or since the primary changed
+	grace  int    // ticks that are added to each time-out
 }
 
 // A round is the state of the agreement on one batch.

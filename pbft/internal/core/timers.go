@@ -26,6 +26,9 @@ func (c *Core) Tick() {
 	}
 }
 
+// SetGrace adds ticks to the time-out of each view, until the next call.
+func (c *Core) SetGrace(ticks int) { c.grace = ticks }
+
 func (c *Core) watchOldest() {
 	if oldest := c.host.Oldest(); oldest != c.oldest {
 		c.oldest, c.age = oldest, 0
@@ -69,12 +72,12 @@ func (c *Core) viewReachedBy(count int) uint64 {
 // Such a view does not show that the time-out is too short, so it does not double it.
 func (c *Core) changeView() {
 	view := c.viewReachedBy(Faulty(c.config.Members) + 1)
-	overdue := c.view == 0 && c.age >= c.config.Timeout
+	overdue := c.view == 0 && c.age-c.grace >= c.config.Timeout
 	invalid := c.hasInvalidProposal() && c.invalidTicks > c.config.Timeout/5
 	if invalid {
 		c.invalidViews++
 	}
-	if overdue || invalid || c.elapsed >= c.config.Timeout<<min(c.view-c.invalidViews, maxTimeoutDoublings) {
+	if overdue || invalid || c.elapsed-c.grace >= c.config.Timeout<<min(c.view-c.invalidViews, maxTimeoutDoublings) {
 		view = max(view, c.view+1)
 	}
 	if view > c.view {

@@ -1,0 +1,89 @@
+package pbft
+
+import (
+	"slices"
+	"time"
+
+	"github.com/parley-go/parley/pbft/internal/core"
+)
+
+// proposalOverhead is more than a proposal in view 0 adds to its requests.
+const proposalOverhead = 256
+
+// A grace is the time that a node adds to the time-out for its oldest requests, because of their size
+// and the distance to the other members. The node measures both itself, and never asks the primary.
+type grace struct {
+	oldest uint64 // identifies the requests
+	waited int    // ticks since they became the oldest
+	// The most that the pool has held in that time: in all, and in bulk requests.
+	bytes, bulkBytes int
+	ticks            int // that are added at present
+}
+
+// observe is called once in each tick.
+func (g *grace) observe(p *pool) {
+	oldest := p.Oldest()
+	if oldest != g.oldest || oldest == 0 {
+		*g = grace{oldest: oldest}
+	}
+	bytes, bulkBytes := p.sizes()
+	g.bytes = max(g.bytes, bytes)
+	g.bulkBytes = max(g.bulkBytes, bulkBytes)
+	g.waited++
+}
+
+// least applies even without answers, because on some networks those wait behind the batch.
+func (g *grace) least(c *Config) time.Duration {
+	return transferTime(min(g.bulkBytes, core.MaxBatch), c.bulkUnit())
+}
+
+// most applies while the primary and a quorum answer.
+func (g *grace) most(c *Config, roundTrip time.Duration) time.Duration {
+	if g.bytes+proposalOverhead > bulkSize {
+		return bulkGraceUnits * c.bulkUnit()
+	}
+	return min(2*roundTrip, c.bulkUnit())
+}
+
+// updateGrace extends the time-out of the core. After each half time-out of waiting, it inquires of
+// the peers if their answers can make a difference.
+func (n *Node) updateGrace() {
+	g := &n.grace
+	g.observe(&n.pool)
+	tick := n.config.Timeout / ticksPerTimeout
+	extra := g.most(&n.config, n.quorumRoundTrip())
+	if g.waited%(ticksPerTimeout/2) == 0 {
+		offers := n.requestsToOffer()
+		if extra >= tick || len(offers) > 0 {
+			n.inquireOfAll(offers)
+		}
+	}
+	if !n.primaryAndQuorumVote() {
+		extra = g.least(&n.config)
+	}
+	g.ticks = int(extra / tick)
+	n.core.SetGrace(g.ticks)
+}
+
+// quorumRoundTrip leaves out the f longest round trips, so that liars cannot lengthen it.
+func (n *Node) quorumRoundTrip() time.Duration {
+	trips := make([]time.Duration, 0, core.MaxMembers)
+	for _, p := range n.peers {
+		trips = append(trips, time.Duration(p.roundTrip.Load()))
+	}
+	slices.Sort(trips)
+	return trips[len(trips)-n.signer.witnesses()]
+}
+
+// primaryAndQuorumVote goes by the answers of the last time-out.
+func (n *Node) primaryAndQuorumVote() bool {
+	voters := 1
+	for _, p := range n.peers {
+		if n.ticks < p.votesUntil {
+			voters++
+		} else if p.member == n.core.Primary() {
+			return false
+		}
+	}
+	return voters >= core.Quorum(len(n.signer.names))
+}
