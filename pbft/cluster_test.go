@@ -108,6 +108,16 @@ type tap struct {
 	transport.Transport
 	send   func(to string, m *core.Message) (passes bool)
 	answer func(service string, request, response []byte) []byte
+	call   func(ctx context.Context, to string, request []byte) error // runs before each call, and can fail it
+}
+
+func (t tap) Call(ctx context.Context, to, service string, request []byte) ([]byte, error) {
+	if t.call != nil {
+		if err := t.call(ctx, to, request); err != nil {
+			return nil, err
+		}
+	}
+	return t.Transport.Call(ctx, to, service, request)
 }
 
 func (t tap) Send(to, service string, body []byte) error {

@@ -28,6 +28,12 @@ type Config struct {
 	// Timeout is how long the oldest batch of requests may wait before the node asks for another
 	// primary. It doubles with each primary that fails on the same batch. Set it well above
 	// the time for two batches, each with three one-way delays, three syncs and Apply.
+	//
+	// The node adds time for distance and size. While the primary and a quorum answer, it adds two
+	// round trips (at most 1 s), or 6 s if the waiting requests have about 32 KiB or more together.
+	// Otherwise it adds 0.8 s for each MiB in requests of that size, up to 2 MiB. These limits shrink
+	// in proportion to a Timeout below 1 s.
+	//
 	// Default 1 s; from 10 ms to 1 h.
 	Timeout time.Duration
 	// CheckpointBatches and CheckpointBytes say after how many batches, and after how many

@@ -56,9 +56,10 @@
 // the checkpoint period, and move to new members after the loss of a key or of too many disks.
 //
 // A primary chooses the order of commands, and it stays if it is just fast enough. So a faulty one
-// can slow the group down to one batch for each [Config.Timeout]. Members become primary in the
-// order of their names, and k failed ones in a row cost 2^k-1 time-outs. So give members that can
-// fail together, such as those of one site, names that are far apart in that order.
+// can slow the group down to one batch for each [Config.Timeout], with the time that is added to it
+// for large requests. Members become primary in the order of their names, and k failed ones in a row
+// cost 2^k-1 time-outs. So give members that can fail together, such as those of one site, names
+// that are far apart in that order.
 //
 // Use transport/tcp with TLS. Without it, an outsider can read commands and stop progress. So can
 // the owner of a certificate authority that the members trust, but it cannot forge a vote or a

@@ -17,6 +17,7 @@ import (
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
+	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/raft"
@@ -33,6 +34,8 @@ type bulkCopy struct {
 var bulkCopies = []bulkCopy{
 	{"raft-snapshot", raft.DefaultMaxCommand, snapshotToNewNode},
 	{"raft-log", raft.DefaultMaxCommand, logToNewNode},
+	{"pbft-snapshot", pbft.MaxCommand, pbftCatchUp(true)},
+	{"pbft-log", pbft.MaxCommand, pbftCatchUp(false)},
 	{"quorum-repair", quorum.MaxValue, repairEmptyNode},
 	{"replicate", 1 << 20, replicateToNewNode},
 	{"log-follow", pubsub.MaxValue, followBacklog},
