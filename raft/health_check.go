@@ -26,28 +26,44 @@ type healthCheck struct {
 	index  uint64
 }
 
-// startHealthCheck gives the group an election timeout to confirm its leader.
-func startHealthCheck(ctx context.Context, n *Node) (healthCheck, error) {
-	limit := n.config.Election
+// healthStepTimeout is the number of election timeouts for each step of a check. A round trip may take
+// half of one, and a call on a new connection takes four round trips.
+const healthStepTimeout = 2
+
+func newHealthCheck(ctx context.Context, r *replica) healthCheck {
+	limit := healthStepTimeout * r.config.Election
 	if deadline, ok := ctx.Deadline(); ok {
 		limit = min(limit, time.Until(deadline)*2/5)
 	}
-	end := time.Now().Add(2 * limit)
-	limited, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	index, _, err := n.readIndex(limited, 0)
-	for err != nil && n.waitToRetry(limited, err) == nil {
-		index, _, err = n.readIndex(limited, 0)
-	}
-	v := n.local.view()
-	check := healthCheck{local: n.local, limit: limit, end: end, group: n.local.reportProgress().Group, index: v.commit}
-	if err == nil {
-		check.leader, check.index = v.leader, index
-	}
-	return check, v.unavailable
+	return healthCheck{local: r, limit: limit, end: time.Now().Add(2 * limit)}
 }
 
-// member asks a node for its report, and gives it an election timeout to catch up.
+// withLeader returns the check with the leader that the group confirms, if it does so in time.
+func (c healthCheck) withLeader(ctx context.Context, n *Node) (healthCheck, error) {
+	ctx, cancel := context.WithTimeout(ctx, c.limit)
+	defer cancel()
+	timer := time.AfterFunc(n.config.Election, func() {
+		if n.local.view().leader == "" { // the further time is only for a far leader
+			cancel()
+		}
+	})
+	defer timer.Stop()
+	const doublings = 1 // of the timeout of a read
+	index, _, err := n.readIndex(ctx, doublings)
+	for err != nil && n.waitToRetry(ctx, err) == nil {
+		index, _, err = n.readIndex(ctx, doublings)
+	}
+	v := n.local.view()
+	c.group, c.index = n.local.reportProgress().Group, v.commit
+	if err == nil {
+		c.leader, c.index = v.leader, index
+	} else { // the calls for the links have already dialled the voters
+		c.limit = min(c.limit, n.config.Election)
+	}
+	return c, v.unavailable
+}
+
+// member asks a node for its report, and gives it time to catch up.
 func (c healthCheck) member(ctx context.Context, name string) MemberHealth {
 	ctx, cancel := context.WithTimeout(ctx, c.limit)
 	defer cancel()

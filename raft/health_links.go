@@ -19,32 +19,61 @@ type linkCheck struct {
 	err         error // the voter has not answered
 }
 
-// voter is like member, and checks the links of the voter at the same time if there is a leader.
-func (c healthCheck) voter(ctx context.Context, name string) (m MemberHealth, links linkCheck) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	var request sync.WaitGroup
-	if c.leader != "" {
-		request.Go(func() { links = c.links(ctx, name) })
-	}
-	m = c.member(ctx, name)
-	m.Voter = true
-	if m.Silent {
-		cancel()
-	}
-	request.Wait()
-	return m, links
+// A runningLinkCheck is the first check of the links of a voter.
+type runningLinkCheck struct {
+	cancel context.CancelFunc
+	result chan linkCheck
 }
 
-// links asks a voter to call the other voters. They get half of the time that is left.
+// runningLinkChecks has them by the name of the voter.
+type runningLinkChecks map[string]runningLinkCheck
+
+// startLinkChecks does not wait for the leader, because the calls may have to dial twice in turn.
+func (c healthCheck) startLinkChecks(ctx context.Context, m Membership) runningLinkChecks {
+	checks := runningLinkChecks{}
+	for _, name := range sortedNames(m.Voters, m.Outgoing) {
+		ctx, cancel := context.WithCancel(ctx)
+		result := make(chan linkCheck, 1)
+		checks[name] = runningLinkCheck{cancel, result}
+		go func() {
+			defer close(result)
+			result <- c.links(ctx, name)
+		}()
+	}
+	return checks
+}
+
+// finish returns the result for a member, which is empty for a learner and after discard.
+func (checks runningLinkChecks) finish(m MemberHealth) linkCheck {
+	check, ok := checks[m.Node]
+	if !ok {
+		return linkCheck{}
+	}
+	if m.Silent {
+		check.cancel()
+	}
+	return <-check.result
+}
+
+// discard ends all checks, and waits for them.
+func (checks runningLinkChecks) discard() {
+	for _, check := range checks {
+		check.cancel()
+		<-check.result
+	}
+}
+
+// links asks a voter to call the other voters. They get half of the time that is left, and at most an
+// election timeout. A dial that takes longer goes on, and serves the second chance.
 func (c healthCheck) links(ctx context.Context, name string) linkCheck {
 	n, left := c.local, time.Until(c.end)
+	timeout := min(left/2, n.config.Election)
 	if name == n.name {
-		return linkCheck{unreachable: unreachableVoters(ctx, n, left/2)}
+		return linkCheck{unreachable: unreachableVoters(ctx, n, timeout)}
 	}
 	target := n.target(name)
-	target.Timeout = left
-	r, err := n.requests.CheckLinks(ctx, target, left/2)
+	target.Timeout = min(left, c.limit+timeout)
+	r, err := n.requests.CheckLinks(ctx, target, timeout)
 	return linkCheck{unreachable: r.Unreachable, err: err}
 }
 
@@ -89,8 +118,7 @@ func (n *Node) checkLinks(ctx context.Context, timeout time.Duration) peer.Repor
 // unreachableVoters returns the other voters that do not answer within a timeout.
 func unreachableVoters(ctx context.Context, r *replica, timeout time.Duration) []string {
 	m := r.view().membership
-	voters := slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.Voters, m.Outgoing))))
-	voters = without(voters, r.name)
+	voters := without(sortedNames(m.Voters, m.Outgoing), r.name)
 	var requests sync.WaitGroup
 	for i, name := range voters {
 		requests.Go(func() {

@@ -45,11 +45,9 @@ func (w *network) startServer(name, address string, seeds []string) *server.Serv
 	return s
 }
 
-// serverPropose proposes on a follower that holds a lease, and watches all that an operator would.
-func serverPropose(c *cell) operation {
+// startServers starts three servers, of which "a" leads both groups.
+func (c *cell) startServers() (servers []*server.Server, stateNodes, leaseNodes []*raft.Node) {
 	addresses := []string{"127.0.0.1:7946", "127.0.0.2:7946", "127.0.0.3:7946"}
-	var servers []*server.Server
-	var stateNodes, leaseNodes []*raft.Node
 	for i, name := range names {
 		s := c.startServer(name, addresses[i], addresses)
 		servers = append(servers, s)
@@ -58,6 +56,12 @@ func serverPropose(c *cell) operation {
 	}
 	c.leadFromA(stateNodes)
 	c.leadFromA(leaseNodes)
+	return servers, stateNodes, leaseNodes
+}
+
+// serverPropose proposes on a follower that holds a lease, and watches all that an operator would.
+func serverPropose(c *cell) operation {
+	servers, stateNodes, leaseNodes := c.startServers()
 	follower := servers[1]
 	c.setUp(func(ctx context.Context) error { return errOf(follower.Propose(ctx, []byte("opens the session"))) })
 	c.holdLease(follower.Leases)
