@@ -82,6 +82,9 @@ func (r *replica) report() peer.Report {
 func (r *replica) reportProgress() peer.Report {
 	now := r.lock()
 	defer r.mu.Unlock()
+	if r.watchdog.stallHasEnded(r.applier.index) && r.checkRunning() == nil {
+		r.checkProgress(now)
+	}
 	report := peer.Report{Level: protocolLevel, Version: r.config.Version, Applied: r.applier.index}
 	report.Reason = cmp.Or(r.noLeaderReason(), r.faultReason())
 	if r.failure != nil {
