@@ -50,7 +50,7 @@ func (s *Store[S]) differentRanges(ctx context.Context, with *session, ranges []
 		return nil, err
 	}
 	if len(theirs.hashes) != len(ranges) {
-		return nil, fmt.Errorf("hashes of %q: %w", with.peer, crdt.ErrCorrupt)
+		return nil, fmt.Errorf("hashes of %q: %w", with.peer.name, crdt.ErrCorrupt)
 	}
 	ours, err := s.hashRanges(ctx, ranges)
 	for i, hash := range ours {
@@ -107,12 +107,12 @@ func (s *Store[S]) copyRange(ctx context.Context, with *session, r nameRange) er
 		if err != nil {
 			return err
 		}
-		for _, copied := range found.records {
-			if copied.kind != recordValue || copied.name <= r.after {
-				return fmt.Errorf("values of %q: %w", with.peer, crdt.ErrCorrupt)
+		for _, theirs := range found.records {
+			if theirs.kind != recordValue || theirs.name <= r.after {
+				return fmt.Errorf("values of %q: %w", with.peer.name, crdt.ErrCorrupt)
 			}
-			s.acceptValue(with, copied)
-			r.after = copied.name
+			s.acceptValue(with, theirs)
+			r.after = theirs.name
 		}
 		s.mu.Lock()
 		ours = ours[countThrough(ours, r.after):]
@@ -158,7 +158,7 @@ func (s *Store[S]) acceptValue(with *session, r record) {
 		s.stats.Copied++
 	}
 	if err != nil {
-		s.noteRefusal(with.peer, r, err)
+		s.noteRefusal(with.peer.name, r, err)
 		with.refusedValue = true
 	}
 }

@@ -23,7 +23,7 @@ func (s *Store[S]) chooseWriter() {
 	}
 	s.mayBeOld = false
 	isSilent := func(p *peer) bool { return !p.hasShownCursors }
-	if len(s.peers) == 0 && !s.alone || slices.ContainsFunc(s.peers, isSilent) {
+	if len(s.peers) == 0 && !s.readiness.isAlone || slices.ContainsFunc(s.peers, isSilent) {
 		s.replaceWriter()
 	}
 }

@@ -1,0 +1,114 @@
+package replicate
+
+// A contact says how far a node is with its first copy from a peer.
+type contact uint8
+
+const (
+	asked   contact = iota // the first call is on its way
+	silent                 // that call has timed out, and is being repeated
+	absent                 // the last attempt has failed
+	copying                // the peer has shown its cursors
+	copied
+)
+
+// A stage says how sure a node is that it has the data of its cluster. It never falls.
+type stage uint8
+
+const (
+	waiting     stage = iota
+	provisional       // ready, except while it asks a new peer
+	final             // ready for good; only such a node tells its peers that it is ready
+)
+
+// readiness decides whether a node is ready. It has one method for each event, and no clock.
+type readiness struct {
+	stage stage
+	peers map[string]contact
+
+	hasLoadedData bool // from the Storage
+	hasCaughtUp   bool // with any peer
+	isAlone       bool // Config.Peers has only this node, and SetPeers has added no other
+	isFirst       bool // SetPeers has confirmed isAlone, and no peer has shown data
+	isFounder     bool // the node has made an update as the only node
+	hasRunAlone   bool // the node has had data as the only node of a settled list
+	needsNoPeer   bool // the node is a founder or was alone with a settled list, and no peer has been ahead of it
+}
+
+// A nodeState has the facts that change without an event.
+type nodeState struct{ hasData, hasUpdated, hasSettledList bool }
+
+func (r *readiness) started(peers []string, listsItself, hasData bool) {
+	r.peersSet(peers)
+	r.isAlone = listsItself && len(peers) == 0
+	r.hasLoadedData = hasData
+}
+
+func (r *readiness) peersSet(peers []string) {
+	before := r.peers
+	r.peers = map[string]contact{}
+	for _, name := range peers {
+		r.peers[name] = before[name]
+	}
+	r.isAlone = r.isAlone && len(peers) == 0
+	r.isFirst = r.isFirst || r.isAlone
+}
+
+// contactChanged notes the outcome of a call to a peer.
+func (r *readiness) contactChanged(peer string, now contact) {
+	if before, isListed := r.peers[peer]; isListed && before != copied && (now != silent || before == asked) {
+		r.peers[peer] = now
+	}
+}
+
+func (r *readiness) peerShowedData(isAhead bool) {
+	r.isFirst = false
+	r.needsNoPeer = r.needsNoPeer && !isAhead
+}
+
+func (r *readiness) caughtUp(peer string, isReadyWithData bool) {
+	r.contactChanged(peer, copied)
+	r.hasCaughtUp = true
+	if isReadyWithData {
+		r.stage = final
+	}
+}
+
+// timePassed draws the conclusions that last.
+func (r *readiness) timePassed(node nodeState) {
+	if r.isOnlyNode() {
+		r.isFounder = node.hasUpdated
+		r.hasRunAlone = r.hasRunAlone || r.isFounder || node.hasSettledList && node.hasData
+		r.needsNoPeer = r.needsNoPeer || r.isFounder || node.hasSettledList && !r.hasPlaceholder()
+	}
+	switch isSettled := r.isFounder || node.hasSettledList; {
+	case r.hasPlaceholder() || !r.isUpToDate() || r.count(silent) > 0:
+	case isSettled && node.hasData:
+		r.stage = final
+	case isSettled || r.hasLoadedData:
+		r.stage = max(r.stage, provisional)
+	}
+}
+
+func (r *readiness) isReady() bool {
+	return r.stage == final || r.stage == provisional && r.isUpToDate() || r.isOnlyNode() || r.hasRunAlone && len(r.peers) == 0
+}
+
+// isOnlyNode tells the first node of a cluster from a new one that is cut off from its peers.
+func (r *readiness) isOnlyNode() bool { return r.isAlone || r.isFirst && len(r.peers) == 0 }
+
+// hasPlaceholder reports whether only Config.Peers says that the node is alone.
+func (r *readiness) hasPlaceholder() bool { return r.isAlone && !r.isFirst }
+
+// isUpToDate reports whether the node has copied from all peers that answer: at least one, if it needs one.
+func (r *readiness) isUpToDate() bool {
+	return (r.hasCaughtUp || r.needsNoPeer) && r.count(asked)+r.count(copying) == 0
+}
+
+func (r *readiness) count(wanted contact) (n int) {
+	for _, c := range r.peers {
+		if c == wanted {
+			n++
+		}
+	}
+	return n
+}
