@@ -44,8 +44,16 @@ type Config struct {
 	Cluster string
 	// Peers has the names of at most 256 nodes, and may include this one. Peers must list each
 	// other. If the names are not known yet and this node may be the only one, list only this node,
-	// and call SetPeers before Ready. With an empty list, the node is never ready without a peer.
+	// and call SetPeers before Ready. By default, a node that starts with an empty list is never ready
+	// without a peer.
 	Peers []string
+	// StrictReady makes the node ready once it has copied from one ready peer with data, or from every
+	// listed peer, and then it stays ready. Set it on all nodes of a new program. The cost is that a
+	// cold start, or any start in a cluster without data, waits for a listed node that is down.
+	//
+	// An empty list makes no node ready, and neither does the placeholder of Peers with only this node.
+	// A node that really is alone passes its own name to SetPeers.
+	StrictReady bool
 
 	// Storage saves the values, usually in a directory of package raft/wal. Each Store needs its
 	// own. Close it after the Store. By default, a node starts empty and copies from its peers.

@@ -2,7 +2,7 @@
 // node reads and changes its own copy, also while it cannot reach the others.
 //
 //	carts, err := replicate.Start(crdt.NewORSet[string], replicate.Config{
-//		Transport: t, Service: "carts", Peers: []string{"a", "b", "c"},
+//		Transport: t, Service: "carts", Peers: []string{"a", "b", "c"}, StrictReady: true,
 //		Storage: log, // from wal.Open; optional
 //	})
 //	...
@@ -24,6 +24,19 @@
 //   - A deleted value stays deleted, however long a node was away.
 //   - A value that cannot be decoded is named in [Status], and stops no other value.
 //
+// # Readiness
+//
+// With Config.StrictReady, a node is ready once it has copied from one ready peer with data, or from
+// every listed peer, and then it stays ready. Without it, [Store.Ready] guesses which peers to skip.
+//
+// The rule needs a complete list, because new nodes that list only each other are ready without the
+// data. A fixed list of all nodes is complete. With gossip, set MinMembers above the number of nodes
+// that can start without data at the same time, or these alone satisfy it.
+//
+// A peer that runs no Store of this Config.Service makes no node ready, because the name may be
+// misspelt. So add a Store to a running service in two rollouts. The first only starts the Store.
+// The second waits for Ready, and uses it.
+//
 // # What to know
 //
 //   - All nodes must use the same type, with the same type arguments, or they may misread values.
@@ -33,9 +46,6 @@
 //     first update.
 //   - Ready does not prove that a missing value was never set, because the nodes that have it may be
 //     out of reach. So keep defaults in the program, and do not write one because View finds nothing.
-//   - If the peers come from gossip, set its MinMembers above the number of new nodes that start
-//     together. Otherwise new nodes that see only each other, or a restarted node that is the only
-//     seed, can be ready without the data of the others.
 //   - Deleted names count toward Config.MaxValues for ever. Put short-lived keys into a crdt.ORMap.
 //   - Without a Storage, a node has a new replica name after each start. With one, that happens only
 //     if it makes its first update before all peers have answered. Each replica name stays in every

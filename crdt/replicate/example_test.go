@@ -35,7 +35,7 @@ func Example() {
 		t := must(network.Join(name)) // between machines: tcp.Listen
 		defer t.Close()
 		nodes[name] = must(replicate.Start(crdt.NewGCounter, replicate.Config{
-			Transport: t, Service: "views", Peers: []string{"a", "b"},
+			Transport: t, Service: "views", Peers: []string{"a", "b"}, StrictReady: true,
 			Storage: raft.NewMemoryStorage(), // on disk: wal.Open
 		}))
 		defer nodes[name].Close()
@@ -61,10 +61,9 @@ func namesOf(members []gossip.Member) (names []string) {
 	return names
 }
 
-// The peers follow gossip. The Store starts once gossip is ready, and takes the members as its Peers.
-// Ready trusts that list, so a new cluster does not wait 5 seconds. Set MinMembers above the number
-// of new nodes that join a running cluster together, so that the list has a node with the data. The
-// cost is that a node starts only while that many members run.
+// The peers follow gossip. The Store starts with an empty list, so it is not ready before gossip is.
+// Set MinMembers above the number of nodes that can start without data at the same time, so that the
+// first list has a node with the data. The cost is that a node starts only while that many members run.
 func ExampleStore_SetPeers() {
 	ctx, network := context.Background(), mem.NewNetwork()
 	stores := make(chan *replicate.Store[*crdt.GCounter], 2)
@@ -76,13 +75,12 @@ func ExampleStore_SetPeers() {
 		defer cluster.Close()
 
 		running.Go(func() { // only because both nodes share this process
-			check(cluster.Ready(ctx))
 			starts := must(replicate.Start(crdt.NewGCounter, replicate.Config{
-				Transport: t, Service: "starts", Peers: namesOf(slices.Collect(cluster.Members())),
+				Transport: t, Service: "starts", StrictReady: true,
 			}))
 			stores <- starts
 			go func() {
-				for members := range cluster.Views(ctx, "") {
+				for members := range cluster.Views(ctx, "") { // begins when gossip has seen MinMembers
 					if starts.SetPeers(namesOf(members)) != nil {
 						return
 					}
@@ -118,7 +116,7 @@ func Example_featureFlags() {
 		t := must(network.Join(name))
 		defer t.Close()
 		nodes[name] = must(replicate.Start(crdt.NewLWWRegister[Rollout], replicate.Config{
-			Transport: t, Service: "flags", Peers: []string{"a", "b"}, // or see SetPeers
+			Transport: t, Service: "flags", Peers: []string{"a", "b"}, StrictReady: true, // or see SetPeers
 		}))
 		defer nodes[name].Close()
 	}
@@ -188,7 +186,7 @@ func Example_presence() {
 		clusters[name] = must(gossip.Start(gossip.Config{Transport: t, Seeds: names}))
 		defer clusters[name].Close()
 		nodes[name] = must(replicate.Start(crdt.NewORSet[string], replicate.Config{
-			Transport: t, Service: "presence", Peers: names, // or see SetPeers
+			Transport: t, Service: "presence", Peers: names, StrictReady: true, // or see SetPeers
 		}))
 		defer nodes[name].Close()
 	}
@@ -234,8 +232,9 @@ func Example_presence() {
 func Example_countersByMonth() {
 	ctx, t := context.Background(), must(mem.NewNetwork().Join("a"))
 	defer t.Close()
-	views := must(replicate.Start(crdt.NewGCounter, replicate.Config{Transport: t, Service: "views", Peers: []string{"a"}}))
+	views := must(replicate.Start(crdt.NewGCounter, replicate.Config{Transport: t, Service: "views", StrictReady: true}))
 	defer views.Close()
+	check(views.SetPeers([]string{"a"})) // this node is the only one
 	check(views.Ready(ctx))
 
 	nameOf := func(month time.Time) string { return month.Format("views/2006-01") }

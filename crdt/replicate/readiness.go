@@ -4,10 +4,11 @@ package replicate
 type contact uint8
 
 const (
-	asked   contact = iota // the first call is on its way
-	silent                 // that call has timed out, and is being repeated
-	absent                 // the last attempt has failed
-	copying                // the peer has shown its cursors
+	asked    contact = iota // the first call is on its way
+	silent                  // that call has timed out, and is being repeated
+	starting                // the peer runs, and its Store is loading or may still start
+	absent                  // the last attempt has failed
+	copying                 // the peer has shown its cursors
 	copied
 )
 
@@ -22,9 +23,13 @@ const (
 
 // readiness decides whether a node is ready. It has one method for each event, and no clock.
 type readiness struct {
-	stage stage
-	peers map[string]contact
+	isStrict bool
+	hasList  bool // that is neither empty nor a placeholder
+	stage    stage
+	peers    map[string]contact
 
+	// Config.StrictReady needs none of the following guesses.
+	hasServed     bool // a call of Ready has returned nil
 	hasLoadedData bool // from the Storage
 	hasCaughtUp   bool // with any peer
 	isAlone       bool // Config.Peers has only this node, and SetPeers has added no other
@@ -38,12 +43,12 @@ type readiness struct {
 type nodeState struct{ hasData, hasUpdated, hasSettledList bool }
 
 func (r *readiness) started(peers []string, listsItself, hasData bool) {
-	r.peersSet(peers)
+	r.peersSet(peers, false) // the name of this node alone may be a placeholder
 	r.isAlone = listsItself && len(peers) == 0
 	r.hasLoadedData = hasData
 }
 
-func (r *readiness) peersSet(peers []string) {
+func (r *readiness) peersSet(peers []string, listsItself bool) {
 	before := r.peers
 	r.peers = map[string]contact{}
 	for _, name := range peers {
@@ -51,6 +56,7 @@ func (r *readiness) peersSet(peers []string) {
 	}
 	r.isAlone = r.isAlone && len(peers) == 0
 	r.isFirst = r.isFirst || r.isAlone
+	r.hasList = listsItself || len(peers) > 0
 }
 
 // contactChanged notes the outcome of a call to a peer.
@@ -73,15 +79,23 @@ func (r *readiness) caughtUp(peer string, isReadyWithData bool) {
 	}
 }
 
+func (r *readiness) readyReturned() { r.hasServed = true }
+
 // timePassed draws the conclusions that last.
 func (r *readiness) timePassed(node nodeState) {
+	if r.isStrict {
+		if r.hasList && r.count(copied) == len(r.peers) {
+			r.stage = final
+		}
+		return
+	}
 	if r.isOnlyNode() {
 		r.isFounder = node.hasUpdated
 		r.hasRunAlone = r.hasRunAlone || r.isFounder || node.hasSettledList && node.hasData
 		r.needsNoPeer = r.needsNoPeer || r.isFounder || node.hasSettledList && !r.hasPlaceholder()
 	}
 	switch isSettled := r.isFounder || node.hasSettledList; {
-	case r.hasPlaceholder() || !r.isUpToDate() || r.count(silent) > 0:
+	case r.hasPlaceholder() || r.awaitsPeer():
 	case isSettled && node.hasData:
 		r.stage = final
 	case isSettled || r.hasLoadedData:
@@ -90,7 +104,10 @@ func (r *readiness) timePassed(node nodeState) {
 }
 
 func (r *readiness) isReady() bool {
-	return r.stage == final || r.stage == provisional && r.isUpToDate() || r.isOnlyNode() || r.hasRunAlone && len(r.peers) == 0
+	if r.isStrict || r.stage == final {
+		return r.stage == final
+	}
+	return r.isOnlyNode() || r.hasRunAlone && (r.hasServed || len(r.peers) == 0) || r.stage == provisional && r.isUpToDate()
 }
 
 // isOnlyNode tells the first node of a cluster from a new one that is cut off from its peers.
@@ -102,6 +119,12 @@ func (r *readiness) hasPlaceholder() bool { return r.isAlone && !r.isFirst }
 // isUpToDate reports whether the node has copied from all peers that answer: at least one, if it needs one.
 func (r *readiness) isUpToDate() bool {
 	return (r.hasCaughtUp || r.needsNoPeer) && r.count(asked)+r.count(copying) == 0
+}
+
+// awaitsPeer reports whether a peer keeps the stage from rising. A silent or starting peer does only
+// that, because it must not stop a node that may be serving.
+func (r *readiness) awaitsPeer() bool {
+	return !r.isUpToDate() || r.count(silent) > 0 || r.count(starting) > 0 && !r.needsNoPeer
 }
 
 func (r *readiness) count(wanted contact) (n int) {

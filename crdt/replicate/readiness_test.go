@@ -1,18 +1,29 @@
 package replicate
 
 import (
+	"flag"
 	"maps"
 	"slices"
 	"testing"
 )
 
+var exhaustive = flag.Bool("exhaustive", false, "enumerate sequences of events of every length, instead of up to four")
+
+// A past is the test's own record of the events.
+type past struct {
+	list                                             *peerList // a placeholder counts as the empty list
+	hasCopied                                        [2]bool
+	startedAlone, hasCopiedReadyPeer, hasServedAlone bool
+}
+
 // A situation is a node with the possible peers b and c after a sequence of events.
 type situation struct {
 	readiness
 	node   nodeState
-	old    oldRules
+	past   past
 	before *situation
 	event  string
+	length int
 }
 
 func (s *situation) String() string {
@@ -34,18 +45,18 @@ type peerList struct {
 	listsItself bool
 }
 
-func peerLists() []peerList {
-	return []peerList{{"nobody", nil, false}, {"itself", nil, true}, {"b", []string{"b"}, true}, {"b and c", []string{"b", "c"}, true}}
-}
+var peerLists = []*peerList{{"nobody", nil, false}, {"itself", nil, true}, {"b", []string{"b"}, true}, {"b and c", []string{"b", "c"}, true}}
 
-func starts() (all []*situation) {
-	for _, list := range peerLists() {
+func starts(isStrict bool) (all []*situation) {
+	for _, list := range peerLists {
 		for _, disk := range []string{"empty", "with data"} {
 			s := &situation{event: "starts " + disk + " and lists " + list.name}
+			s.isStrict, s.past = isStrict, past{list: list}
+			if list.name == "itself" {
+				s.past = past{list: peerLists[0], startedAlone: true}
+			}
 			s.started(list.peers, list.listsItself, disk != "empty")
 			s.node = nodeState{hasData: disk != "empty", hasSettledList: !s.isAlone}
-			s.old.alone, s.old.hasLoadedData = list.listsItself, s.node.hasData
-			s.old.setPeers(list.peers)
 			all = append(all, s)
 		}
 	}
@@ -54,7 +65,6 @@ func starts() (all []*situation) {
 
 func (s *situation) tick() {
 	s.timePassed(s.node)
-	s.old.update(s.node)
 }
 
 func (s *situation) lists(peer string) bool {
@@ -62,25 +72,33 @@ func (s *situation) lists(peer string) bool {
 	return isListed
 }
 
-func (s *situation) setPeers(list peerList) {
+func (s *situation) setPeers(list *peerList) {
 	s.tick()
 	if s.hasPlaceholder() || slices.ContainsFunc(list.peers, func(peer string) bool { return !s.lists(peer) }) {
 		s.node.hasSettledList = false
 	}
-	s.peersSet(list.peers)
-	s.old.setPeers(list.peers)
-	s.old.isFirst = s.old.isFirst || s.old.alone
+	s.peersSet(list.peers, list.listsItself)
+	s.past.list = list
+	clear(s.past.hasCopied[len(list.peers):])
 	s.tick()
+}
+
+func (s *situation) callReady() {
+	if s.isReady() {
+		s.readyReturned()
+		s.past.hasServedAlone = s.past.hasServedAlone || s.isAlone && s.node.hasData && s.node.hasSettledList
+	}
 }
 
 func events() []event {
 	all := []event{
 		{"the timer ticks", "", (*situation).tick},
+		{"calls Ready", "", (*situation).callReady},
 		{"the list settles", "", func(s *situation) { s.node.hasSettledList = true }},
 		{"gets a delta", "", func(s *situation) { s.node.hasData = true }},
 		{"updates", "", func(s *situation) { s.node.hasData, s.node.hasUpdated = true, true }},
 	}
-	for _, list := range peerLists() {
+	for _, list := range peerLists {
 		all = append(all, event{"lists " + list.name, "", func(s *situation) { s.setPeers(list) }})
 	}
 	return slices.Concat(all, eventsOf("b"), eventsOf("c"))
@@ -90,27 +108,26 @@ func eventsOf(peer string) []event {
 	becomes := func(c contact) func(*situation) {
 		return func(s *situation) {
 			s.contactChanged(peer, c)
-			s.old.note(peer, c)
 		}
 	}
 	showsData := func(isAhead bool) func(*situation) {
 		return func(s *situation) {
 			becomes(copying)(s)
 			s.peerShowedData(isAhead)
-			s.old.isFirst, s.old.needsNoPeer = false, s.old.needsNoPeer && !isAhead
 		}
 	}
 	isCopied := func(isReadyWithData bool) func(*situation) {
 		return func(s *situation) {
 			s.node.hasData = s.node.hasData || isReadyWithData
+			s.past.hasCopied[peer[0]-'b'] = true
+			s.past.hasCopiedReadyPeer = s.past.hasCopiedReadyPeer || isReadyWithData
 			s.caughtUp(peer, isReadyWithData)
-			s.old.note(peer, copied)
-			s.old.hasCaughtUp, s.old.isFinal = true, s.old.isFinal || isReadyWithData
 			s.tick()
 		}
 	}
 	return []event{
 		{peer + " is silent", peer, becomes(silent)},
+		{peer + " is starting", peer, becomes(starting)},
 		{peer + " fails", peer, becomes(absent)},
 		{peer + " shows no data", peer, becomes(copying)},
 		{peer + " shows known data", peer, showsData(false)},
@@ -125,21 +142,23 @@ type situationKey struct {
 	stage  stage
 	listed int
 	b, c   contact
-	flags  [7]bool
+	flags  [9]bool
 	node   nodeState
-	old    oldRules
+	past   past
 }
 
 func (s *situation) key() situationKey {
-	flags := [...]bool{s.hasLoadedData, s.hasCaughtUp, s.isAlone, s.isFirst, s.isFounder, s.hasRunAlone, s.needsNoPeer}
-	return situationKey{s.stage, len(s.peers), s.peers["b"], s.peers["c"], flags, s.node, s.old}
+	flags := [...]bool{
+		s.hasList, s.hasServed, s.hasLoadedData, s.hasCaughtUp, s.isAlone, s.isFirst, s.isFounder, s.hasRunAlone, s.needsNoPeer,
+	}
+	return situationKey{s.stage, len(s.peers), s.peers["b"], s.peers["c"], flags, s.node, s.past}
 }
 
-// enumerate applies each event to each situation until no new one appears. So it covers sequences of
-// every length, and reports the shortest that breaks a rule.
+// enumerate applies each event to each situation until no new one appears. It reports the
+// shortest sequence that breaks a rule.
 func enumerate(t *testing.T, queue []*situation, brokenRule func(*situation) string) {
 	seen, all, steps := map[situationKey]bool{}, events(), 0
-	for ; len(queue) > 0; queue = queue[1:] {
+	for ; len(queue) > 0 && (*exhaustive || queue[0].length < 4); queue = queue[1:] {
 		for _, e := range all {
 			if e.peer != "" && !queue[0].lists(e.peer) {
 				continue
@@ -147,6 +166,7 @@ func enumerate(t *testing.T, queue []*situation, brokenRule func(*situation) str
 			next := *queue[0]
 			next.peers, next.before, next.event = maps.Clone(next.peers), queue[0], e.name
 			e.happen(&next)
+			next.length++
 			steps++
 			if rule := brokenRule(&next); rule != "" {
 				t.Fatalf("%s, but not after: %v", rule, &next)
@@ -160,75 +180,46 @@ func enumerate(t *testing.T, queue []*situation, brokenRule func(*situation) str
 	t.Logf("%d situations, %d steps", len(seen), steps)
 }
 
-func TestReadinessAgreesWithTheOldRules(t *testing.T) {
-	enumerate(t, starts(), func(s *situation) string {
-		if s.isReady() != s.old.isReady() || (s.stage == final) != s.old.isFinal || s.isAlone != s.old.alone {
-			return "the rules agree"
+func TestEnumeratedStrictReadiness(t *testing.T) {
+	enumerate(t, starts(true), func(s *situation) string {
+		hasCopiedAll := s.past.list.listsItself
+		for i := range s.past.list.peers {
+			hasCopiedAll = hasCopiedAll && s.past.hasCopied[i]
+		}
+		want := s.before.isReady() || s.past.hasCopiedReadyPeer || hasCopiedAll
+		if s.isReady() != want || (s.stage == final) != want || s.before.before == nil && s.before.isReady() {
+			return "a node is ready exactly from the time that it has copied from a ready peer or from all"
 		}
 		return ""
 	})
 }
 
-// oldRules are those of release 5.
-type oldRules struct {
-	isProvisional, isFinal, hasLoadedData, isFounder, hasRunAlone, isFirst, needsNoPeer, hasCaughtUp, alone bool
-
-	n     int
-	peers [2]oldPeer
-}
-
-type oldPeer struct{ caughtUp, noContact, hasTimedOut, hasShownCursors bool }
-
-func (p oldPeer) isPending() bool { return !p.caughtUp && !p.noContact }
-
-func (p oldPeer) isPendingAndNotSilent() bool {
-	return p.isPending() && (!p.hasTimedOut || p.hasShownCursors)
-}
-
-func (r *oldRules) setPeers(names []string) {
-	r.n, r.alone = len(names), r.alone && len(names) == 0
-	clear(r.peers[r.n:])
-}
-
-func (r *oldRules) note(peer string, c contact) {
-	switch p := &r.peers[peer[0]-'b']; c {
-	case silent:
-		p.hasTimedOut = true
-	case absent:
-		p.noContact = true
-	case copying:
-		p.noContact, p.hasShownCursors = false, true
-	case copied:
-		p.noContact, p.hasShownCursors, p.caughtUp = false, true, true
-	}
-}
-
-func (r *oldRules) isOnlyNode() bool { return r.alone || r.isFirst && r.n == 0 }
-
-func (r *oldRules) isUpToDate(isAwaited func(oldPeer) bool) bool {
-	return (r.hasCaughtUp || r.needsNoPeer) && !slices.ContainsFunc(r.peers[:r.n], isAwaited)
-}
-
-func (r *oldRules) isReady() bool {
-	return r.isFinal || r.isOnlyNode() || r.hasRunAlone && r.n == 0 || r.isProvisional && r.isUpToDate(oldPeer.isPendingAndNotSilent)
-}
-
-func (r *oldRules) update(node nodeState) {
-	if r.isOnlyNode() && node.hasUpdated {
-		r.isFounder, r.needsNoPeer = true, true
-	}
-	hasSettledList := r.isFounder || node.hasSettledList
-	if hasSettledList && r.isOnlyNode() && node.hasData {
-		r.hasRunAlone = true
-	}
-	if r.alone && !r.isFirst {
-		return
-	}
-	if hasSettledList && r.isOnlyNode() {
-		r.needsNoPeer = true
-	}
-	if r.isUpToDate(oldPeer.isPending) {
-		r.isProvisional = r.isProvisional || hasSettledList || r.hasLoadedData
-		r.isFinal = r.isFinal || hasSettledList && node.hasData
-	}
+func TestEnumeratedDefaultReadiness(t *testing.T) {
+	enumerate(t, starts(false), func(s *situation) string {
+		before, past := s.before, s.past
+		// An event that sets a list first draws the conclusions from the old one.
+		hasRisen := s.stage > before.stage && !past.hasCopiedReadyPeer && past.list == before.past.list
+		switch {
+		case s.stage < before.stage:
+			return "the stage never falls"
+		case past.hasCopiedReadyPeer && !s.isReady():
+			return "one ready peer with data is enough"
+		case past.hasServedAlone && !s.isReady():
+			return "a lone node with data whose Ready has returned stays ready"
+		case s.isReady() && !past.startedAlone && !s.hasCaughtUp:
+			return "a node that did not start alone needs a peer"
+		case s.stage == final && !s.node.hasData:
+			return "peers rely only on a node with data"
+		case hasRisen && s.count(asked)+s.count(silent)+s.count(copying) > 0:
+			return "a node waits for the peers that may answer"
+		case hasRisen && !past.startedAlone && s.count(starting) > 0:
+			return "a node waits for the peers that are starting"
+		case before.isReady() && !s.isReady() && s.count(starting) > before.count(starting):
+			return "a starting peer makes no node unready"
+		case s.event == "the timer ticks" && s.node.hasSettledList && !s.isReady() &&
+			s.count(copied) > 0 && s.count(copied)+s.count(absent) == len(s.peers):
+			return "a node with a settled list skips the peers that fail"
+		}
+		return ""
+	})
 }

@@ -5,49 +5,50 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/parley-go/parley/transport"
 )
 
-// settleTime is how long a list of peers counts as incomplete after SetPeers has added a name.
+// settleTime is how long a list of peers counts as incomplete after SetPeers has added a name. It is
+// also the time that a listed node gets to start its Store.
 const settleTime = 5 * time.Second
 
-// Ready waits until this node has caught up with a peer that is ready itself and has data. If there
-// is none, as in a new cluster, it waits until the node has caught up with all peers that answer, at
-// least one. If ctx ends first, the error says what has failed.
+const errLoading = transport.Code("replicate: the Store is loading its Storage")
+
+// Ready waits until this node has copied from one ready peer with data, or from every listed peer.
+// If ctx ends first, the error says why. All other methods also work on a node that is not ready.
 //
-// A peer that does not answer may be the only one with data. New nodes with a fixed Config.Peers then
-// catch up with each other, and are ready without that data. To rule that out, list only nodes with
-// data in the Peers of a new node, and add the others with SetPeers after Ready.
+// With Config.StrictReady that is the whole rule. Without it, Ready guesses, and can return without the data:
 //
-// New nodes may hear of each other before they hear of the nodes with data. So without such a peer, a
-// node that has loaded no data from its Storage also waits until SetPeers has added no name for 5
-// seconds. The example of [Store.SetPeers] avoids that wait. During those seconds, and while a node
-// has no data, each new peer makes it unready until it has caught up with that peer, or the peer has
-// been silent for a second.
-//
-// A node whose Config.Peers has only its own name is ready until SetPeers gives it a peer. If its
-// first list from SetPeers has peers, it waits for them, however late that list comes. If it has made
-// an update by then, it needs no answer, but still asks them all, and waits for data that one has
-// shown. After such an update, or 5 seconds alone with loaded data, it is ready whenever it lists no
-// peer. If the first list has no peer, the node has started the cluster. It then stays ready once it
-// has made an update, or has data after 5 seconds. It is also ready again when its peers have left
-// without showing any data.
-//
-// All other methods also work on a node that is not ready.
+//   - If one peer answers, it skips those that fail, are silent for 15 s, or start no Store within 5 s.
+//   - It trusts a list once SetPeers has added no name for 5 s, or at once if the node has loaded data.
+//     During those seconds, and while the node is empty, a new peer makes it unready until it has
+//     copied from that peer, or the peer has been silent for 1 s.
+//   - A node that is alone in Config.Peers is ready until it gets a peer, however late. If it has made
+//     an update by then, it waits for its peers, but needs an answer only after one has shown new data.
+//     After such an update, or 5 s alone with data, it stays ready if Ready has returned or SetPeers
+//     has listed it alone.
 func (s *Store[S]) Ready(ctx context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	err := s.await(ctx, s.isReady)
-	if err == nil {
-		return nil
+	if err := s.await(ctx, s.isReady); err != nil {
+		return s.whyNotReady(err)
 	}
-	if s.ctx.Err() == nil && s.readiness.isUpToDate() && s.readiness.count(silent) == 0 {
-		return fmt.Errorf("replicate: no peer is ready and has data, and SetPeers has added one within the last %v: %w", settleTime, err)
+	s.readiness.readyReturned()
+	return nil
+}
+
+// noteNoContact notes that the first call of a repair has failed, and returns the error for the status.
+func (s *Store[S]) noteNoContact(p *peer, err error) error {
+	now, hasNoStore := absent, errors.Is(err, transport.ErrNoService)
+	if errors.Is(err, errLoading) || hasNoStore && time.Since(p.listed) < settleTime {
+		now = starting
 	}
-	errs := []error{fmt.Errorf("replicate: not caught up, with %d peers: %w", len(s.peers), err)}
-	for _, p := range s.peers {
-		errs = append(errs, p.err)
+	s.noteContact(p, now)
+	if hasNoStore {
+		return fmt.Errorf("%w: %q runs no Store whose Config.Service is %q: %w", errNoContact, p.name, s.config.Service, err)
 	}
-	return errors.Join(errs...)
+	return fmt.Errorf("%w: %w", errNoContact, err)
 }
 
 // noteContact notes the outcome of a call to a peer.
@@ -63,6 +64,24 @@ func (s *Store[S]) noteContact(p *peer, now contact) {
 // The callers of the following methods hold mu.
 
 func (s *Store[S]) isReady() bool { return s.ctx.Err() == nil && s.readiness.isReady() }
+
+func (s *Store[S]) whyNotReady(err error) error {
+	switch r := &s.readiness; {
+	case s.ctx.Err() != nil:
+	case r.isStrict && !r.hasList:
+		return fmt.Errorf("replicate: the list of peers is empty or a placeholder: call SetPeers with all nodes, including this one: %w", err)
+	case !r.isStrict && !r.awaitsPeer():
+		return fmt.Errorf("replicate: no peer is ready and has data, and SetPeers has added one within the last %v: %w", settleTime, err)
+	}
+	errs := []error{fmt.Errorf("replicate: not caught up, with %d peers: %w", len(s.peers), err)}
+	for _, p := range s.peers {
+		if p.err == nil && p.caughtUp.IsZero() {
+			errs = append(errs, fmt.Errorf("still waiting for %q", p.name))
+		}
+		errs = append(errs, p.err)
+	}
+	return errors.Join(errs...)
+}
 
 func (s *Store[S]) updateReadiness() {
 	s.readiness.timePassed(nodeState{s.hasData(), s.stats.Updates > 0, !time.Now().Before(s.settlesAt)})

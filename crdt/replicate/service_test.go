@@ -89,6 +89,7 @@ func (s *service) startPods(n int) {
 	for _, t := range transports {
 		gossipConfig := gossip.Config{Transport: t, Seeds: seeds}
 		config := replicate.Config{Transport: t, Service: "test", HistoryBytes: 1 << 10}
+		config.StrictReady = s.hasMinMembers
 		if !s.hasMinMembers {
 			config.Peers = []string{t.Local()}
 		} else if mustHaveData {
@@ -173,10 +174,10 @@ func (s *service) checkPod(p *pod, period string, want uint64) {
 }
 
 // startStore returns a Store that is ready, and whose peers follow gossip until the Store or the
-// cluster is closed. Without config.Peers, it does what the example of SetPeers shows.
+// cluster is closed. With config.StrictReady, it does what the example of SetPeers shows.
 func startStore[S crdt.State[S]](ctx context.Context, newValue func(string) S, config replicate.Config, cluster *gossip.Cluster) *replicate.Store[S] {
 	check(cluster.Ready(ctx))
-	if config.Peers == nil {
+	if config.Peers == nil && !config.StrictReady {
 		config.Peers = namesOf(slices.Collect(cluster.Members()))
 	}
 	store := must(replicate.Start(newValue, config))

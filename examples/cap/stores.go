@@ -167,7 +167,7 @@ type crdtNode struct {
 }
 
 func startCRDT(t transport.Transport) (node, error) {
-	store, err := replicate.Start(crdt.NewORSet[string], replicate.Config{Transport: t, Service: "carts", Peers: names})
+	store, err := replicate.Start(crdt.NewORSet[string], replicate.Config{Transport: t, Service: "carts", Peers: names, StrictReady: true})
 	return crdtNode{store}, err
 }
 
