@@ -35,13 +35,32 @@ func (s *Store[S]) compare(ctx context.Context, with *session) error {
 		if err != nil {
 			return err
 		}
-		for _, r := range different {
+		for len(different) > 0 {
+			var r nameRange
+			r, different = joinAdjacent(different, with.rangesPerCopy())
 			if err := s.copyRange(ctx, with, r); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
+}
+
+// rangesPerCopy grows with the window, so that a far peer does not need a round trip for each range.
+func (with *session) rangesPerCopy() int {
+	if !with.isVersion2 {
+		return 1
+	}
+	return min(with.peer.link.estimate().batchPieces(), maxHashes/namesPerRange-1)
+}
+
+// joinAdjacent joins up to limit ranges from the start of a list, as far as they touch each other.
+func joinAdjacent(ranges []nameRange, limit int) (joined nameRange, rest []nameRange) {
+	n := 1
+	for n < min(len(ranges), limit) && ranges[n].after == ranges[n-1].through {
+		n++
+	}
+	return nameRange{ranges[0].after, ranges[n-1].through}, ranges[n:]
 }
 
 func (s *Store[S]) differentRanges(ctx context.Context, with *session, ranges []nameRange) (different []nameRange, err error) {
@@ -100,39 +119,44 @@ func (s *Store[S]) copyRange(ctx context.Context, with *session, r nameRange) er
 	ours := s.within(r) // once, because each call after a copy rebuilds the sorted list of all names
 	for {
 		var hashes []uint64
-		for v := range s.compactEach(ours[:min(len(ours), maxList)]) {
+		for v := range s.compactEach(ours[:min(len(ours), with.listLimit(maxHashes))]) {
 			hashes = append(hashes, v.hash)
 		}
-		found, err := s.ask(ctx, with, request{kind: askValues, names: r, hashes: hashes})
+		found, err := s.ask(ctx, with, request{kind: askValues, names: r, hashes: hashes, pieces: with.peer.link.estimate().batchPieces()})
 		if err != nil {
 			return err
 		}
-		for _, theirs := range found.records {
-			if theirs.kind != recordValue || theirs.name <= r.after {
-				return fmt.Errorf("values of %q: %w", with.peer.name, crdt.ErrCorrupt)
+		for part := range found.records.split(entryBytes) {
+			for _, theirs := range part {
+				if theirs.kind != recordValue || theirs.name <= r.after {
+					return fmt.Errorf("values of %q: %w", with.peer.name, crdt.ErrCorrupt)
+				}
+				s.acceptValue(with, theirs)
+				r.after = theirs.name
 			}
-			s.acceptValue(with, theirs)
-			r.after = theirs.name
+			if err := s.flush(ctx); err != nil {
+				return err
+			}
 		}
 		s.mu.Lock()
 		ours = ours[countThrough(ours, r.after):]
 		s.mu.Unlock()
-		if err := s.flush(ctx); err != nil || !found.more || len(found.records) == 0 {
-			return err
+		if !found.more || len(found.records) == 0 {
+			return nil
 		}
 	}
 }
 
 // valuesExcept returns one batch of the values of a range that have none of the hashes.
-func (s *Store[S]) valuesExcept(r nameRange, hashes []uint64) (found batch, more bool) {
-	size := 0
+func (s *Store[S]) valuesExcept(r nameRange, hashes []uint64, room budget) (found batch, more bool) {
+	slices.Sort(hashes)
 	for v := range s.compacted(r) {
-		if size >= pieceBytes {
+		if room.isSpent() {
 			return found, true
 		}
-		if !slices.Contains(hashes, v.hash) {
+		if _, isKnown := slices.BinarySearch(hashes, v.hash); !isKnown {
 			found = v.appendRecords(found)
-			size += found[len(found)-1].size()
+			room.spend(&found[len(found)-1])
 		}
 	}
 	return found, false

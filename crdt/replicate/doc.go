@@ -53,8 +53,11 @@
 //     12 bytes there. After 1,000 starts of pods with names of 25 bytes, a counter has 37 KB.
 //   - There are two ways to limit that growth. Give the nodes fixed names and a Storage. Or use one
 //     value for each period, such as "views/2026-12", and delete the old ones. In any case, each
-//     node keeps a cursor of up to 40 bytes for each replica name.
+//     node keeps a cursor of up to 60 bytes for each replica name.
 //   - Set Config.Restored if the Storage comes from a backup.
 //   - Do not call Prune or Compact on a value, because peers bring back what they remove.
+//   - A node fetches large updates and copies in pieces of 64 KiB, with as many concurrent calls as
+//     fill the link, up to 256. It repeats a call after 1 to 8 s without progress, and gives up
+//     after 15 to 23 s.
 //   - Nodes trust each other. The transport must allow messages of 128 KiB.
 package replicate

@@ -1,8 +1,8 @@
 package replicate
 
 import (
+	"cmp"
 	"encoding/binary"
-	"maps"
 	"slices"
 
 	"github.com/cespare/xxhash/v2"
@@ -10,25 +10,33 @@ import (
 
 // A history knows which deltas a node has, and keeps the newest ones for its peers.
 type history struct {
-	cursors map[uint64]uint64 // for each writer, the number up to which the node has all deltas
-	hash    uint64            // of the cursors
+	cursors map[uint64]cursorState // by writer
+	moves   uint64                 // counts the moves of all cursors since the start
+	hash    uint64                 // of the cursors
 
 	deltas       map[position]*record // also those that have arrived after a gap
 	order        []*record            // the oldest first
 	bytes, limit int
 }
 
-func newHistory(limit int) history {
-	return history{cursors: map[uint64]uint64{}, deltas: map[position]*record{}, limit: limit}
+type cursorState struct {
+	number  uint64 // up to which the node has all deltas
+	movedAt uint64 // history.moves after its last move
 }
 
-func (h *history) cursor(writer uint64) position { return position{writer, h.cursors[writer]} }
+func newHistory(limit int) history {
+	return history{cursors: map[uint64]cursorState{}, deltas: map[position]*record{}, limit: limit}
+}
 
-func (h *history) hasReached(p position) bool { return p.number <= h.cursors[p.writer] }
+func (h *history) cursor(writer uint64) position { return position{writer, h.cursors[writer].number} }
+
+func (h *history) hasReached(p position) bool { return p.number <= h.cursors[p.writer].number }
+
+func (h *history) has(p position) bool { return h.hasReached(p) || h.deltas[p] != nil }
 
 // add adds a delta and reports whether it is new.
 func (h *history) add(r record) bool {
-	if h.hasReached(r.position) || h.deltas[r.position] != nil {
+	if h.has(r.position) {
 		return false
 	}
 	h.deltas[r.position], h.order = &r, append(h.order, &r)
@@ -53,7 +61,8 @@ func (h *history) advance(p position) bool {
 		p = p.next()
 	}
 	h.hash += hashCursor(p) - hashCursor(h.cursor(p.writer))
-	h.cursors[p.writer] = p.number
+	h.moves++
+	h.cursors[p.writer] = cursorState{p.number, h.moves}
 	return true
 }
 
@@ -71,11 +80,17 @@ func hashPair(a, b uint64) uint64 {
 	return xxhash.Sum64(data[:])
 }
 
-func (h *history) allCursors() (all []position) {
-	for _, writer := range slices.Sorted(maps.Keys(h.cursors)) {
-		all = append(all, h.cursor(writer))
+func (h *history) allCursors() []position { return h.cursorsSince(0) }
+
+// cursorsSince returns the cursors that have moved since h.moves had this value, sorted by writer.
+func (h *history) cursorsSince(moves uint64) (moved []position) {
+	for writer, c := range h.cursors {
+		if c.movedAt > moves {
+			moved = append(moved, position{writer, c.number})
+		}
 	}
-	return all
+	slices.SortFunc(moved, func(a, b position) int { return cmp.Compare(a.writer, b.writer) })
+	return moved
 }
 
 // behind returns the cursors that have not reached their targets.
@@ -88,13 +103,33 @@ func (h *history) behind(targets []position) (cursors []position) {
 	return cursors
 }
 
-// after returns one batch of the deltas that follow the cursors without a gap.
-func (h *history) after(cursors []position) (found batch) {
-	size := 0
-	for _, p := range cursors {
-		for r := h.deltas[p.next()]; r != nil && size < pieceBytes; r = h.deltas[r.next()] {
+// gapEnds returns, for each cursor of behind, the last of the missing deltas that follow it up to
+// the target. It looks no further than a batch reaches.
+func (h *history) gapEnds(targets []position, room budget) (ends []position) {
+	for _, target := range targets {
+		if h.hasReached(target) {
+			continue
+		}
+		end := h.cursor(target.writer).next()
+		for end != target && !h.has(end.next()) && !room.isSpent() {
+			end = end.next()
+			room.spend(&record{})
+		}
+		ends = append(ends, end)
+	}
+	return ends
+}
+
+// after returns one batch of the deltas that follow the cursors without a gap. The caller may have
+// those beyond gapEnds already, so they only fill up the first piece.
+func (h *history) after(cursors, gapEnds []position, room budget) (found batch) {
+	for i, p := range cursors {
+		for r := h.deltas[p.next()]; r != nil && !room.isSpent(); r = h.deltas[r.next()] {
+			if i < len(gapEnds) && r.number > gapEnds[i].number && room.size+r.size() > pieceBytes {
+				break
+			}
 			found = append(found, *r)
-			size += r.size()
+			room.spend(r)
 		}
 	}
 	return found

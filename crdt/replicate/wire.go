@@ -1,6 +1,7 @@
 package replicate
 
 import (
+	"encoding/binary"
 	"fmt"
 	"iter"
 	"math"
@@ -11,7 +12,26 @@ import (
 )
 
 // This file has the formats of messages and of saved data. Each begins with its version.
-const version = 1
+
+// A layout is the version of a request, and of the reply and the pieces that answer it. The other
+// formats have only version 1. A node sends version 2 after the peer has shown reply.moves.
+type layout struct{ isVersion2 bool }
+
+func (l *layout) codeVersion(c *codec.Codec) {
+	if l.isVersion2 {
+		c.Version = 2
+	}
+	c.Format(1, 2)
+	l.isVersion2 = c.Version == 2
+}
+
+// listLimit returns the limit of a list that version 2 has lengthened.
+func (l *layout) listLimit(inVersion2 int) int {
+	if l.isVersion2 {
+		return inVersion2
+	}
+	return maxList
+}
 
 const (
 	pieceBytes = 64 << 10      // the size of a batch of records, and of a piece of a reply
@@ -19,6 +39,13 @@ const (
 	maxList    = 1024          // records, cursors, ranges or hashes in a batch or request
 	maxWriters = 1 << 24
 	maxShared  = 127 // bytes that a record takes from the one before; limits the memory for a short message
+
+	openingBytes   = 16 << 10 // the first piece of askDelta, which measures the link
+	maxBatchPieces = 256      // limits the memory of the records in a reply
+	maxBatchBytes  = 4 << 20  // limits their names and data
+	maxRecords     = maxBatchPieces*pieceBytes/recordOverhead + 1
+	maxHashes      = 8192
+	recordOverhead = 160
 )
 
 // A position is the number of a delta of a writer. As a cursor, it stands for all deltas up to it.
@@ -57,15 +84,17 @@ type record struct {
 }
 
 // size estimates the memory of a record, which is more than its encoding takes.
-func (r *record) size() int { return 160 + len(r.name) + len(r.data) }
+func (r *record) size() int { return recordOverhead + len(r.name) + len(r.data) }
 
 // A batch is a list of records. It is also an entry of the storage, and a block of a snapshot.
 type batch []record
 
-func (b *batch) code(c *codec.Codec) {
+func (b *batch) code(c *codec.Codec) { b.codeUpTo(c, maxList) }
+
+func (b *batch) codeUpTo(c *codec.Codec, limit int) {
 	var previous position
 	var previousData []byte
-	for i := range codec.Len(c, (*[]record)(b), maxList) {
+	for i := range codec.Len(c, (*[]record)(b), limit) {
 		r := &(*b)[i]
 		codec.Bounded(c, &r.kind, recordWriter)
 		c.Require(r.kind != 0)
@@ -103,6 +132,9 @@ func codeAfter(c *codec.Codec, data *[]byte, previous []byte) {
 	}
 }
 
+// encodedSize estimates the size of the encoding.
+func (b batch) encodedSize() int { return b.size() - len(b)*(recordOverhead-8) }
+
 // split returns batches of at most limit bytes. A larger record is a batch of its own.
 func (b batch) split(limit int) iter.Seq[batch] {
 	return func(yield func(batch) bool) {
@@ -117,6 +149,18 @@ func (b batch) split(limit int) iter.Seq[batch] {
 			rest = rest[n:]
 		}
 	}
+}
+
+// A budget says when the batch of a reply is full. The last record may exceed it.
+type budget struct{ limit, size, bytes int }
+
+func newBudget(pieces int) budget { return budget{limit: max(pieces, 1) * pieceBytes} }
+
+func (b *budget) isSpent() bool { return b.size >= b.limit || b.bytes >= maxBatchBytes }
+
+func (b *budget) spend(r *record) {
+	b.size += r.size()
+	b.bytes += r.size() - recordOverhead
 }
 
 // A push is the one-way message with new deltas. A cursor stands for a delta that is too large.
@@ -147,9 +191,15 @@ const (
 	askValues  requestKind = 4 // the values with these names, except those with these hashes
 	askPiece   requestKind = 5 // a piece of the large reply with this hash
 	askConfirm requestKind = 6 // an empty reply as soon as the node has reached these cursors
+	askDelta   requestKind = 7 // version 2: a piece of the reply that has only this delta
 )
 
+func (k requestKind) fetchesData() bool {
+	return k == askDeltas || k == askValues || k == askPiece || k == askDelta
+}
+
 type request struct {
+	layout
 	cluster string
 	kind    requestKind
 	hash    uint64
@@ -158,6 +208,12 @@ type request struct {
 	ranges  []nameRange
 	names   nameRange
 	hashes  []uint64
+
+	// Only version 2 has these fields.
+	moves   uint64     // askCursors: leave out the cursors that have not moved since this reply.moves
+	gapEnds []position // askDeltas: for each cursor, the last delta of the gap after it
+	pieces  int        // askDeltas, askValues: the budget of the batch
+	delta   position   // askDelta
 }
 
 func (r *request) code(c *codec.Codec) {
@@ -173,16 +229,33 @@ func (r *request) code(c *codec.Codec) {
 		}
 	case askValues:
 		r.names.code(c)
-		codec.FixedList(c, &r.hashes, maxList)
-	case askPiece:
+		codec.FixedList(c, &r.hashes, r.listLimit(maxHashes))
+	case askPiece, askDelta:
+		c.Require(r.kind == askPiece || r.isVersion2)
 		codec.Fixed(c, &r.hash)
 		codec.Bounded(c, &r.offset, maxReply)
 	default:
 		c.Require(false)
 	}
+	if !r.isVersion2 {
+		return
+	}
+	switch r.kind {
+	case askCursors:
+		codec.Int(c, &r.moves)
+	case askDeltas:
+		codePositions(c, &r.gapEnds, maxList)
+		c.Require(len(r.gapEnds) == len(r.cursors))
+		codec.Bounded(c, &r.pieces, maxBatchPieces)
+	case askValues:
+		codec.Bounded(c, &r.pieces, maxBatchPieces)
+	case askDelta:
+		r.delta.code(c)
+	}
 }
 
 type reply struct {
+	layout
 	instance uint64 // differs for each start of the node
 	ready    bool   // askCursors: the node has caught up, and can decode all values
 	more     bool   // askCursors: the cursors differ; askValues: the range has more values
@@ -197,14 +270,34 @@ func (r *reply) code(c *codec.Codec) {
 	codec.StrictBool(c, &r.more)
 	codePositions(c, &r.cursors, maxWriters)
 	codec.FixedList(c, &r.hashes, rangesPerCall)
-	r.records.code(c)
+	r.records.codeUpTo(c, r.listLimit(maxRecords))
+}
+
+// moves returns the peer's history.moves from a reply to askCursors. It takes the place of the hashes,
+// which a node that knows only version 1 neither sends nor reads there. Version 2 has it only if the
+// cursors differ.
+func (r *reply) moves() (moves uint64, isShown bool) {
+	if len(r.hashes) == 0 {
+		return 0, false
+	}
+	return r.hashes[0], true
+}
+
+// encodeHead returns what precedes delta.data in the reply that has only this delta.
+func encodeHead(instance uint64, delta record) []byte {
+	length := len(delta.data)
+	delta.data = nil
+	empty := encode(&reply{layout: layout{isVersion2: true}, instance: instance, records: batch{delta}})
+	return binary.AppendUvarint(empty[:len(empty)-1], uint64(length))
 }
 
 // A piece is the response to a call. It has an encoded reply, or a part of one.
 type piece struct {
+	layout
 	data []byte
 	more bool
 	hash uint64 // of the whole reply, if there is more
+	size int    // likewise, in version 2
 }
 
 func (p *piece) code(c *codec.Codec) {
@@ -213,23 +306,37 @@ func (p *piece) code(c *codec.Codec) {
 		codec.Fixed(c, &p.hash)
 		c.Require(len(p.data) > 0)
 	}
+	if p.more && p.isVersion2 {
+		codec.Bounded(c, &p.size, maxReply)
+		c.Require(p.size > len(p.data))
+	}
 }
 
-type format interface{ code(c *codec.Codec) }
+type format interface {
+	codeVersion(c *codec.Codec)
+	code(c *codec.Codec)
+}
 
-func encode(f format) []byte {
-	c := codec.Codec{Data: make([]byte, 0, 128)}
-	c.Format(version, version)
+func (*batch) codeVersion(c *codec.Codec) { c.Format(1, 1) }
+
+func (*push) codeVersion(c *codec.Codec) { c.Format(1, 1) }
+
+func encode(f format) []byte { return encodeSized(f, 0) }
+
+// encodeSized is encode for a message with about this many bytes of data.
+func encodeSized(f format, bytes int) []byte {
+	c := codec.Codec{Data: make([]byte, 0, 128+bytes), Version: 1}
+	f.codeVersion(&c)
 	f.code(&c)
 	return c.Data
 }
 
 func decode(data []byte, f format) error {
 	c := codec.Decoder(data)
-	c.Format(version, version)
+	f.codeVersion(c)
 	switch f.code(c); {
 	case c.IsNewer():
-		return fmt.Errorf("%w: version %d, this node reads %d", crdt.ErrNewerFormat, c.Version, version)
+		return fmt.Errorf("%w: this node cannot read version %d", crdt.ErrNewerFormat, c.Version)
 	case !c.Done():
 		return crdt.ErrCorrupt
 	}

@@ -42,7 +42,22 @@ func samples() []format {
 		&request{cluster: "eu", kind: askPiece, hash: 13, offset: 14},
 		&request{cluster: "eu", kind: askConfirm, cursors: cursors},
 		&reply{instance: 15, ready: true, cursors: cursors, hashes: []uint64{16}, records: records},
-		&piece{[]byte("data"), true, 17},
+		&piece{data: []byte("data"), more: true, hash: 17},
+	}
+}
+
+func samplesOfVersion2() []format {
+	v2, cursors := layout{isVersion2: true}, []position{{300, 7}, {4, 5}}
+	return []format{
+		&request{layout: v2, cluster: "eu", kind: askCursors, hash: 11, moves: 18},
+		&request{layout: v2, cluster: "eu", kind: askDeltas, cursors: cursors, gapEnds: []position{{300, 19}, {4, 20}}, pieces: 21},
+		&request{layout: v2, cluster: "eu", kind: askHashes, ranges: []nameRange{{"a", "b"}}},
+		&request{layout: v2, cluster: "eu", kind: askValues, names: nameRange{"a", "b"}, hashes: []uint64{12}, pieces: 22},
+		&request{layout: v2, cluster: "eu", kind: askPiece, hash: 13, offset: 14},
+		&request{layout: v2, cluster: "eu", kind: askConfirm, cursors: cursors},
+		&request{layout: v2, cluster: "eu", kind: askDelta, hash: 23, offset: 24, delta: position{300, 7}},
+		&reply{layout: v2, instance: 15, more: true, cursors: cursors, hashes: []uint64{16}, records: sampleRecords()},
+		&piece{v2, []byte("data"), true, 17, 25},
 	}
 }
 
@@ -57,9 +72,10 @@ func startOn(t *testing.T, storage raft.Storage) *Store[*crdt.ORSet[string]] {
 	return s
 }
 
-func TestFormatsMatchTheGoldenFile(t *testing.T) {
+// checkFormats returns the lines for a golden file.
+func checkFormats(t *testing.T, formats []format) string {
 	var got strings.Builder
-	for _, f := range samples() {
+	for _, f := range formats {
 		data, decoded := encode(f), emptyLike(f)
 		fmt.Fprintf(&got, "%s %x\n", reflect.TypeOf(f).Elem().Name(), data)
 		require.NoError(t, decode(data, decoded))
@@ -67,10 +83,26 @@ func TestFormatsMatchTheGoldenFile(t *testing.T) {
 		for n := range data {
 			require.ErrorIs(t, decode(data[:n], emptyLike(f)), crdt.ErrCorrupt)
 		}
-		data[0]++
+		switch f.(type) {
+		case *batch, *push:
+			data[0] = 2
+		default:
+			data[0] = 3
+		}
 		require.ErrorIs(t, decode(data, emptyLike(f)), crdt.ErrNewerFormat)
 	}
+	return got.String()
+}
 
+func TestVersion2MatchesTheGoldenFile(t *testing.T) {
+	want, err := os.ReadFile("testdata/release6/formats.txt")
+	require.NoError(t, err)
+	require.Equal(t, string(want), checkFormats(t, samplesOfVersion2()))
+}
+
+func TestFormatsMatchTheGoldenFile(t *testing.T) {
+	var got strings.Builder
+	got.WriteString(checkFormats(t, samples()))
 	d := disk{storage: raft.NewMemoryStorage(), logLock: make(semaphore, 1)}
 	_, err := d.storage.Identify(raft.Identity{Group: "replicate/eu/carts", Node: "a", Disk: 1})
 	require.NoError(t, err)
@@ -110,7 +142,7 @@ func TestBatchRepeatsNoReplicaName(t *testing.T) {
 }
 
 func FuzzMessages(f *testing.F) {
-	for _, sample := range samples() {
+	for _, sample := range append(samples(), samplesOfVersion2()...) {
 		f.Add(encode(sample))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
@@ -123,6 +155,7 @@ func FuzzMessages(f *testing.F) {
 		s := startOn(t, nil)
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel()
+		s.receive("b", encode(&push{"eu", sampleRecords()}))
 		s.receive("b", data)
 		s.serve(ctx, "b", data)
 		for name := range s.Names() {

@@ -1,0 +1,111 @@
+package replicate
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+const replyLifetime = 2 * lastTimeout
+
+var errExpired = errors.New("replicate: the reply has expired")
+
+// A largeReply is an encoded reply in two parts, so that it can share the memory of a delta.
+type largeReply struct {
+	head, data []byte
+	hash       uint64
+}
+
+func (l largeReply) pieceAt(r request, length int) ([]byte, error) {
+	size := len(l.head) + len(l.data)
+	if r.offset > 0 && r.hash != l.hash || r.offset >= size {
+		return nil, errExpired
+	}
+	end := min(r.offset+length, size)
+	data := l.data[max(0, r.offset-len(l.head)) : end-len(l.head)]
+	if r.offset < len(l.head) {
+		data = slices.Concat(l.head[r.offset:], data)
+	}
+	return encode(&piece{r.layout, data, end < size, l.hash, size}), nil
+}
+
+// A download is kept while a caller fetches pieces, so that values and the history can change meanwhile.
+type download struct {
+	reply largeReply
+	delta *record // of the last piece that was not an opening
+	used  time.Time
+}
+
+// downloadOf returns the download of a caller, and keeps it longer. The caller holds mu.
+func (s *Store[S]) downloadOf(node string) (*download, error) {
+	if s.downloads[node] == nil {
+		if len(s.downloads) >= maxPeers {
+			return nil, fmt.Errorf("replicate: %d nodes are copying from this one", maxPeers)
+		}
+		s.downloads[node] = &download{}
+	}
+	s.downloads[node].used = time.Now()
+	return s.downloads[node], nil
+}
+
+func (s *Store[S]) firstPiece(ctx context.Context, to string, r request, data []byte) ([]byte, error) {
+	if len(data) <= pieceBytes {
+		return encode(&piece{layout: r.layout, data: data}), nil
+	}
+	large := largeReply{data: data, hash: xxhash.Sum64(data)}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err := s.ended(ctx); err != nil { // the caller may be fetching a later reply
+		return nil, err
+	}
+	d, err := s.downloadOf(to)
+	if err != nil {
+		return nil, err
+	}
+	d.reply = large
+	return large.pieceAt(r, pieceBytes)
+}
+
+func (s *Store[S]) nextPiece(to string, r request) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d, err := s.downloadOf(to)
+	if err != nil {
+		return nil, err
+	}
+	return d.reply.pieceAt(r, pieceBytes)
+}
+
+// pieceOfDelta answers askDelta. A node announces a delta only when it has saved it.
+func (s *Store[S]) pieceOfDelta(to string, r request) ([]byte, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	d, err := s.downloadOf(to)
+	if err != nil {
+		return nil, err
+	}
+	delta := s.history.deltas[r.delta]
+	if d.delta != nil && d.delta.position == r.delta {
+		delta = d.delta
+	}
+	if delta == nil {
+		return nil, errExpired
+	}
+	head := encodeHead(s.instance, *delta)
+	large := largeReply{head, delta.data, xxhash.Sum64(head)}
+	if r.offset == 0 {
+		return large.pieceAt(r, openingBytes)
+	}
+	d.delta = delta
+	return large.pieceAt(r, pieceBytes)
+}
+
+// expireDownloads frees the replies that are no longer fetched. The caller holds mu.
+func (s *Store[S]) expireDownloads() {
+	maps.DeleteFunc(s.downloads, func(_ string, d *download) bool { return time.Since(d.used) > replyLifetime })
+}
