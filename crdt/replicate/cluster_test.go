@@ -126,3 +126,13 @@ func kilobytes(n int) (elements []string) {
 	}
 	return elements
 }
+
+type slowLoad struct {
+	raft.Storage
+	delay time.Duration
+}
+
+func (s slowLoad) Load() (raft.State, error) {
+	time.Sleep(s.delay)
+	return s.Storage.Load()
+}

@@ -151,13 +151,17 @@ func (s *Store[S]) copyRange(ctx context.Context, with *session, r nameRange) er
 func (s *Store[S]) valuesExcept(r nameRange, hashes []uint64, room budget) (found batch, more bool) {
 	slices.Sort(hashes)
 	for v := range s.compacted(r) {
-		if room.isSpent() {
+		if room.size >= room.limit {
 			return found, true
 		}
-		if _, isKnown := slices.BinarySearch(hashes, v.hash); !isKnown {
-			found = v.appendRecords(found)
-			room.spend(&found[len(found)-1])
+		if _, isKnown := slices.BinarySearch(hashes, v.hash); isKnown {
+			continue
 		}
+		longer := v.appendRecords(found)
+		if !room.take(&longer[len(found)]) {
+			return found, true
+		}
+		found = longer
 	}
 	return found, false
 }

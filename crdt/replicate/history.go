@@ -84,7 +84,7 @@ func (h *history) allCursors() []position { return h.cursorsSince(0) }
 
 // cursorsSince returns the cursors that have moved since h.moves had this value, sorted by writer.
 func (h *history) cursorsSince(moves uint64) (moved []position) {
-	for writer, c := range h.cursors {
+	for writer, c := range h.cursors { // any order: sorted below
 		if c.movedAt > moves {
 			moved = append(moved, position{writer, c.number})
 		}
@@ -111,9 +111,8 @@ func (h *history) gapEnds(targets []position, room budget) (ends []position) {
 			continue
 		}
 		end := h.cursor(target.writer).next()
-		for end != target && !h.has(end.next()) && !room.isSpent() {
+		for end != target && !h.has(end.next()) && room.take(&record{}) {
 			end = end.next()
-			room.spend(&record{})
 		}
 		ends = append(ends, end)
 	}
@@ -124,12 +123,12 @@ func (h *history) gapEnds(targets []position, room budget) (ends []position) {
 // those beyond gapEnds already, so they only fill up the first piece.
 func (h *history) after(cursors, gapEnds []position, room budget) (found batch) {
 	for i, p := range cursors {
-		for r := h.deltas[p.next()]; r != nil && !room.isSpent(); r = h.deltas[r.next()] {
-			if i < len(gapEnds) && r.number > gapEnds[i].number && room.size+r.size() > pieceBytes {
+		for r := h.deltas[p.next()]; r != nil; r = h.deltas[r.next()] {
+			isBeyondGap := i < len(gapEnds) && r.number > gapEnds[i].number
+			if isBeyondGap && room.size+r.size() > pieceBytes || !room.take(r) {
 				break
 			}
 			found = append(found, *r)
-			room.spend(r)
 		}
 	}
 	return found

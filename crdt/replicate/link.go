@@ -37,6 +37,12 @@ func (l *link) estimate() window {
 	return l.window
 }
 
+func (l *link) isBusy() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.flights) > 0
+}
+
 func (l *link) noteResponse(kind requestKind, took time.Duration, bytes int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -96,7 +102,7 @@ func (l *link) withTimeout(ctx context.Context, f *flight, timeout time.Duration
 	}
 }
 
-// backOff shrinks the window after a failed attempt, and waits until the flight is within it.
+// backOff shrinks the window after a failed attempt, and waits until the flight, if any, is within it.
 func (l *link) backOff(ctx context.Context, f *flight, failure error) error {
 	var pause time.Duration
 	l.mu.Lock()

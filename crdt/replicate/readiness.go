@@ -128,7 +128,7 @@ func (r *readiness) awaitsPeer() bool {
 }
 
 func (r *readiness) count(wanted contact) (n int) {
-	for _, c := range r.peers {
+	for _, c := range r.peers { // any order: only counted
 		if c == wanted {
 			n++
 		}

@@ -6,19 +6,8 @@ import (
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
-	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport"
 )
-
-type slowLoad struct {
-	raft.Storage
-	delay time.Duration
-}
-
-func (s slowLoad) Load() (raft.State, error) {
-	time.Sleep(s.delay)
-	return s.Storage.Load()
-}
 
 func TestNewNodesWaitForAPeerThatIsStarting(t *testing.T) {
 	for _, test := range []struct {

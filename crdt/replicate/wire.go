@@ -42,7 +42,7 @@ const (
 
 	openingBytes   = 16 << 10 // the first piece of askDelta, which measures the link
 	maxBatchPieces = 256      // limits the memory of the records in a reply
-	maxBatchBytes  = 4 << 20  // limits their names and data
+	maxBatchBytes  = 8 << 20  // limits their names and data
 	maxRecords     = maxBatchPieces*pieceBytes/recordOverhead + 1
 	maxHashes      = 8192
 	recordOverhead = 160
@@ -151,16 +151,20 @@ func (b batch) split(limit int) iter.Seq[batch] {
 	}
 }
 
-// A budget says when the batch of a reply is full. The last record may exceed it.
+// A budget says when the batch of a reply is full. Only a record that begins in the first piece may
+// exceed it.
 type budget struct{ limit, size, bytes int }
 
 func newBudget(pieces int) budget { return budget{limit: max(pieces, 1) * pieceBytes} }
 
-func (b *budget) isSpent() bool { return b.size >= b.limit || b.bytes >= maxBatchBytes }
-
-func (b *budget) spend(r *record) {
-	b.size += r.size()
-	b.bytes += r.size() - recordOverhead
+// take reports whether a record fits, and counts it if so.
+func (b *budget) take(r *record) bool {
+	size, bytes := b.size+r.size(), b.bytes+r.size()-recordOverhead
+	if b.size >= pieceBytes && (size > b.limit || bytes > maxBatchBytes) {
+		return false
+	}
+	b.size, b.bytes = size, bytes
+	return true
 }
 
 // A push is the one-way message with new deltas. A cursor stands for a delta that is too large.

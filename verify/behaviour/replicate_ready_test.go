@@ -301,3 +301,31 @@ func TestReplicateGrow(t *testing.T) {
 		c.measureUnready("unready_after_ms", old, 5*time.Second)
 	})
 }
+
+// New nodes list a running node whose Store has the data and starts late, or never.
+func TestReplicateLateStore(t *testing.T) {
+	readinessSituations(t, "crdt/replicate/late", 24, func(c *counterStores) {
+		joining := numberedNames("new", c.between(2, 3))
+		all := append(slices.Clone(joining), "old")
+		config := replicate.Config{Storage: raft.NewMemoryStorage(), Service: "counts", Peers: all}
+		c.start("old", config)
+		c.update("old", "data")
+		require.NoError(c.world.T(), c.nodes["old"].Close())
+		c.world.Crash("old")
+		config.Transport = c.world.Restart("old", nil)
+		for _, name := range joining {
+			c.start(name, replicate.Config{Peers: all})
+		}
+		if c.chance(0.3) {
+			c.say("a listed node never runs the Store")
+			c.awaitReady(joining, nil)
+			return
+		}
+		delay := c.span(100*time.Millisecond, 10*time.Second)
+		c.say("a listed node starts its Store after %v", delay)
+		late := make(chan *counterStore, 1)
+		time.AfterFunc(delay, func() { late <- started(replicate.Start(crdt.NewGCounter, config)) })
+		c.awaitReady(joining, []string{"data"})
+		c.nodes["old"] = <-late
+	})
+}
