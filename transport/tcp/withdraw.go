@@ -3,6 +3,7 @@ package tcp
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"slices"
 
 	"github.com/parley-go/parley/internal/service"
@@ -14,13 +15,15 @@ import (
 // withdrawRequest removes the request of a cancelled call, or else tells the peer to cancel it.
 func (s *stream) withdrawRequest(ctx context.Context, id uint64) {
 	cancel := header{kind: kindCancel, id: id}
-	if !service.MustDeliver(ctx) {
-		if s.queue.withdraw(id) {
-			return
+	switch {
+	case service.MustDeliver(ctx):
+		if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+			return // the handler has its own timeout, and a cancel right behind the request would keep it from running
 		}
-		if s == s.conn.large && s.queue.size() > 0 {
-			s.conn.small.sendControl(cancel) // does not wait behind data, but may overtake the request
-		}
+	case s.queue.withdraw(id):
+		return
+	case s == s.conn.large && s.queue.size() > 0:
+		s.conn.small.sendControl(cancel) // does not wait behind data, but may overtake the request
 	}
 	s.sendControl(cancel)
 }

@@ -116,6 +116,33 @@ func TestSimulatedTCPBursts(t *testing.T) {
 	})
 }
 
+// TestAbandonedTCPCalls measures the calls that follow a burst whose callers may give up.
+func TestAbandonedTCPCalls(t *testing.T) {
+	simulatedSituations(t, "transport/tcp/abandoned-calls", 16, func(t *testing.T, s *situation) {
+		body, timeout := make([]byte, s.size(2<<10, scaledMaxMessage)), s.span(10*time.Millisecond, 2*time.Second)
+		s.say("calls of %d B fill half of the queue, with a timeout of %v", len(body), timeout)
+		inTCPWorld(t, &ledger{situation: s}, func(w *tcpWorld) {
+			client := w.listen("client", 0)
+			w.listen("server", 0).Serve("echo", func(_ context.Context, _ string, request []byte) ([]byte, error) { return request, nil })
+			fails := func(timeout time.Duration) bool {
+				ctx, cancel := context.WithTimeout(context.Background(), timeout)
+				defer cancel()
+				_, err := client.Call(ctx, "server", "echo", body)
+				return err != nil
+			}
+			w.count("failed", fails(time.Minute))
+			var callers sync.WaitGroup
+			for range scaledMaxQueue / 2 / len(body) {
+				callers.Go(func() { fails(timeout) })
+			}
+			callers.Wait()
+			began := time.Now()
+			w.count("failed", fails(time.Minute))
+			s.cost("next_call_ms", ms(time.Since(began)))
+		})
+	})
+}
+
 // TestSlowTCPReaders has clients that ask for much, and read slowly or nothing. It measures what the
 // server holds for them, the calls of a healthy client, and the time of a stop.
 func TestSlowTCPReaders(t *testing.T) {
