@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/internal/wait"
@@ -22,10 +23,13 @@ type bulkJob struct {
 	order   parallel.Order
 	timeout time.Duration // of one operation
 	window  int
+	// latency is the part of an operation that no window can shorten. It is the time of the fastest
+	// operation in a full window, and at most a third of the timeout.
+	latency time.Duration
 }
 
 func (n *node) newBulkJob() *bulkJob {
-	return &bulkJob{order: n.order, timeout: n.config.Timeout, window: firstBulkWindow}
+	return &bulkJob{order: n.order, timeout: n.config.Timeout, window: firstBulkWindow, latency: n.config.Timeout / 3}
 }
 
 // run calls operation with 0 to n-1, until it has succeeded for each.
@@ -37,8 +41,8 @@ func (b *bulkJob) run(ctx context.Context, n int, operation func(i int) error) e
 	lastSuccess := time.Now()
 	for len(open) > 0 {
 		tried := open[:min(b.window, len(open))]
-		began := time.Now()
-		failed, cause, err := b.try(ctx, tried, operation)
+		times := make([]time.Duration, len(tried))
+		failed, cause, err := b.try(ctx, tried, times, operation)
 		if err != nil {
 			return err
 		}
@@ -47,7 +51,7 @@ func (b *bulkJob) run(ctx context.Context, n int, operation func(i int) error) e
 			lastSuccess = time.Now()
 		}
 		if len(failed) == 0 {
-			b.adaptWindow(len(tried), time.Since(began))
+			b.adaptWindow(times)
 			continue
 		}
 		if limit := repeatLimit(cause); time.Since(lastSuccess) >= limit {
@@ -81,11 +85,13 @@ func repeatLimit(cause error) time.Duration {
 }
 
 // try runs some operations at the same time. It returns those that may work later, and the error of
-// one of them as cause. Any other error ends the job.
-func (b *bulkJob) try(ctx context.Context, indexes []int, operation func(i int) error) (failed []int, cause, err error) {
+// one of them as cause. Any other error ends the job. times gets how long each one took.
+func (b *bulkJob) try(ctx context.Context, indexes []int, times []time.Duration, operation func(i int) error) (failed []int, cause, err error) {
 	causes := make([]error, len(indexes))
+	began := time.Now()
 	err = parallel.EachInOrder(b.order, indexes, func(position, i int) error {
 		err := operation(i)
+		times[position] = time.Since(began)
 		if !errors.Is(err, ErrQuorum) || errors.Is(err, ErrClosed) || ctx.Err() != nil {
 			return err
 		}
@@ -102,12 +108,15 @@ func (b *bulkJob) try(ctx context.Context, indexes []int, operation func(i int) 
 
 // adaptWindow is told how long some operations took that have all succeeded. Other callers share
 // the links, and must not get timeouts.
-func (b *bulkJob) adaptWindow(operations int, took time.Duration) {
-	switch {
-	case operations < b.window:
-	case took < b.timeout/4:
+func (b *bulkJob) adaptWindow(times []time.Duration) {
+	if len(times) < b.window {
+		return
+	}
+	b.latency = min(b.latency, slices.Min(times))
+	switch waited, spare := slices.Max(times)-b.latency, b.timeout-b.latency; {
+	case waited < spare/4:
 		b.window = min(2*b.window, maxBatch)
-	case took > b.timeout/2:
+	case waited > spare/2:
 		b.window = max(b.window/2, 1)
 	}
 }

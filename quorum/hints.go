@@ -5,8 +5,10 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/parley-go/parley/quorum/internal/parallel"
 	"github.com/parley-go/parley/quorum/internal/placement"
@@ -45,6 +47,17 @@ func (hs *hints) set(key string, h *hint) {
 		hs.byKey[key] = h
 	}
 	hs.count.Store(int64(len(hs.byKey)))
+}
+
+// firstBatch returns the first keys, until their hints reach a size in bytes.
+func (hs *hints) firstBatch(keys []string, size int64) []string {
+	hs.mu.Lock()
+	defer hs.mu.Unlock()
+	n := 0
+	for ; n < min(len(keys), maxBatch) && size > 0; n++ {
+		size -= int64(hs.byKey[keys[n]].size(keys[n]))
+	}
+	return keys[:n]
 }
 
 // addHint adds a write to the hint of a key, unless Config.MaxHintBytes is reached.
@@ -108,19 +121,22 @@ func (s *Siblings) deliverHints(context.Context) error {
 	slices.Sort(keys)
 	var failed []string
 	var err error
-	for batch := range slices.Chunk(keys, maxBatch) {
-		failures := make([][]string, len(batch))
+	for pace := newPacer(s.config.Timeout); len(keys) > 0; {
+		batch := s.hints.firstBatch(keys, pace.bytes)
+		keys = keys[len(batch):]
+		failures, transfers := make([][]string, len(batch)), make([]transfer, len(batch))
 		err = cmp.Or(err, parallel.EachInOrder(s.order, batch, func(i int, key string) (err error) {
-			failures[i], err = s.deliverHint(key, failed)
+			transfers[i], failures[i], err = s.deliverHint(key, failed)
 			return err
 		}))
 		failed = placement.Union(failed, slices.Concat(failures...))
+		pace.adjust(transfers)
 	}
 	return err
 }
 
 // deliverHint sends one hint, but not to the owners in skip.
-func (s *Siblings) deliverHint(key string, skip []string) (failed []string, err error) {
+func (s *Siblings) deliverHint(key string, skip []string) (sent transfer, failed []string, err error) {
 	s.hints.mu.Lock()
 	h := s.hints.byKey[key]
 	s.hints.mu.Unlock()
@@ -129,11 +145,15 @@ func (s *Siblings) deliverHint(key string, skip []string) (failed []string, err 
 	r := s.newRound(keyRequest{kind: putRecord, key: key, record: record, ignoreSkew: true})
 	defer r.end(nil)
 	if len(r.Owners) == 0 {
-		return nil, errNoMembers
+		return sent, nil, errNoMembers
 	}
 	asked := r.Except(h.stored) & r.Except(skip) & s.state.load().Reachable(r.Group)
+	began := time.Now()
 	r.send(asked)
 	r.waitForAll(s.ctx)
+	if asked != 0 {
+		sent = transfer{route: strings.Join(r.Names(asked), ","), bytes: h.size(key), took: time.Since(began)}
+	}
 	err = errors.Join(r.errs...)
 	rest := *h
 	rest.stored = placement.Union(h.stored, r.Names(r.answered))
@@ -145,12 +165,12 @@ func (s *Siblings) deliverHint(key string, skip []string) (failed []string, err 
 	case errors.Is(err, errTooOld) || errors.Is(err, ErrTooManySiblings):
 		s.stats.hintsDropped.Add(1)
 		s.hints.set(key, nil)
-		return nil, nil
+		return sent, nil, nil
 	case r.Except(rest.stored) == 0:
 		s.stats.hintsDelivered.Add(1)
 		s.hints.set(key, nil)
 	default:
 		s.hints.set(key, &rest)
 	}
-	return r.Names(asked &^ r.answered), err
+	return sent, r.Names(asked &^ r.answered), err
 }

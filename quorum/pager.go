@@ -70,6 +70,9 @@ func askForPages[Q, A any](ctx context.Context, p *pager, questions []Q, ask fun
 }
 
 func (p *pager) adjustWindow(pages int, took time.Duration, err error) {
+	if pages > 0 && err == nil && took < p.roundTrip/2 { // the measured call had to connect first
+		p.roundTrip = took
+	}
 	switch delay := took - p.roundTrip; {
 	case p.failed:
 		p.window = 1

@@ -89,8 +89,8 @@ func Summarize(x Ranges, p Prefix, spans []ring.Span) (Summary, error) {
 		entries, err := x.List(p.Clip(spans), math.MaxInt)
 		return Summary{Entries: entries}, err
 	}
-	entries, err := x.List(p.Clip(spans), leafSize)
-	if err != nil || len(entries) <= leafSize {
+	entries, err := x.List(p.Clip(spans), LeafSize)
+	if err != nil || len(entries) <= LeafSize {
 		return Summary{Entries: entries}, err
 	}
 	sums := make([]uint64, FanOut)

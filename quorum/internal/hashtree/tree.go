@@ -15,7 +15,7 @@ import (
 const (
 	FanOut   = 16 // children of a range
 	MaxDepth = 16 // a range of this depth is a single hash
-	leafSize = 32 // a range with more keys is split
+	LeafSize = 32 // a range with more keys is split
 	pageSize = 256
 )
 
@@ -79,7 +79,7 @@ func (x *Tree) Totals() Totals { return x.totals }
 
 // replace replaces the entry of a key by e, or removes it if e has no key.
 func (n *node) replace(depth int, key string, e Entry) (old Entry) {
-	if len(n.entries) >= leafSize && depth < MaxDepth {
+	if len(n.entries) >= LeafSize && depth < MaxDepth {
 		entries := n.entries
 		*n = node{children: new([FanOut]node)}
 		for _, moved := range entries {
