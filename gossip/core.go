@@ -58,6 +58,8 @@ type core struct {
 
 	nextProbe, nextContact, nextExchange, viewsDifferUntil, lastPullAt time.Duration
 
+	nextPartBy time.Duration // the answer to a pull counts as arriving until then
+
 	out        []outgoing
 	notices    []notice
 	memberList []*Member // nil if it has to be made anew
@@ -157,6 +159,7 @@ func (c *core) step(now time.Duration, from string, m *message) {
 	c.checkOwnView(m.digest)
 	c.lastMessageAt, c.silentSince = now, now
 	c.setIsolated(false)
+	digestBefore := c.digest
 	for i := range m.entries {
 		c.merge(&m.entries[i])
 	}
@@ -189,6 +192,8 @@ func (c *core) step(now time.Duration, from string, m *message) {
 		c.handlePingReqReply(from, m)
 	case pull:
 		c.handlePull(from, m)
+	case delta:
+		c.noteDelta(m, c.digest != digestBefore)
 	}
 	c.schedule()
 }

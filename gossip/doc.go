@@ -44,6 +44,10 @@
 //   - A false alarm is possible if links fail in part or if faults follow each other
 //     quickly. The node is then reported as failed, and as joined again a few
 //     seconds later. Do not delete data because a member has failed.
+//   - A new connection takes several round trips, which can exceed [Config.ReplyTimeout].
+//     At a round trip of 300 ms, a healthy member may therefore be suspected in the first 15 s
+//     of a cluster. A seed may be reported as failed if all others join at once, and its links
+//     need longer than [Config.RefuteTimeout] for the values of all members.
 //   - After a partition of any length the two sides find each other within seconds.
 //     After one that is longer than [Config.ForgetAfter] they do so through the
 //     seeds, so name seeds on every site.

@@ -58,7 +58,7 @@ func (c *core) pingOneOf(peers []*peer) {
 
 // pullFrom asks a peer whose view differs for what is missing here.
 func (c *core) pullFrom(from string, m *message) {
-	if m.digest == c.digest || c.now-c.lastPullAt < c.exchangeInterval()*9/10 {
+	if m.digest == c.digest || c.now-c.lastPullAt < c.exchangeInterval()*9/10 || c.now < c.nextPartBy {
 		return
 	}
 	c.lastPullAt = c.now
@@ -75,6 +75,17 @@ func (c *core) pullFrom(from string, m *message) {
 		part.known = append(part.known, version{p.name, p.incarnation})
 	}
 	c.send(from, part)
+}
+
+// noteDelta holds back further pulls while the parts of an answer bring news. Each pull would fetch
+// the rest again, and the acks of one more neighbour would wait behind it.
+func (c *core) noteDelta(m *message, hasNews bool) {
+	switch {
+	case m.last:
+		c.nextPartBy = 0
+	case hasNews:
+		c.nextPartBy = c.now + c.interval
+	}
 }
 
 // handlePull answers with all entries that are newer here. It includes a member that is

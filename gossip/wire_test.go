@@ -101,7 +101,7 @@ func TestLongListsAreSplit(t *testing.T) {
 	w.flush(1)
 	w.require(5e9, "equal views", w.viewsAreEqual)
 	c := w.nodes[0].core
-	flood := &message{kind: delta, cluster: c.cluster}
+	flood := &message{kind: delta, cluster: c.cluster, last: true}
 	for i := range 5000 {
 		flood.entries = append(flood.entries, entry{name: strings.Repeat("m", 20) + string(rune(i+0x4000)), incarnation: 1, values: map[string]string{}})
 	}
