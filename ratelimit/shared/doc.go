@@ -48,6 +48,11 @@
 //
 // # Pitfalls
 //
+// Across regions, set Config.Timeout above the round trip to the farthest server. The default
+// is 100 ms, and a later answer counts as none. A server then uses only its share or, with
+// FailClosed, denies all events of that owner's keys. The same happens while a connection is
+// being opened, unless Timeout covers about five round trips.
+//
 // After its start, an owner waits for 9/8 of Config.Lease before it grants tokens. In that
 // time the other servers use their shares or, with FailClosed, deny all events of its keys.
 //
