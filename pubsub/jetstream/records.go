@@ -154,7 +154,7 @@ func (s *streamReader) getDirect(ctx context.Context, isLast func(*nats.Msg) boo
 	if !s.direct || len(requests) == 0 {
 		return nil
 	}
-	replies, err := s.broker.inbox.roundTrip(ctx, s.broker.config.Timeout/8, isLast, requests...)
+	replies, err := s.broker.inbox.roundTripUntilSilent(ctx, s.broker.config.Timeout/8, isLast, requests)
 	s.direct = !errors.Is(err, nats.ErrPermissionViolation)
 	records := make([]record, 0, len(replies))
 	for _, m := range replies {

@@ -153,3 +153,16 @@ func TestRepeatedIDsShareRoundTrips(t *testing.T) {
 		require.EqualValues(t, 300, repeated[299])
 	})
 }
+
+func TestReaderOnANarrowLinkGetsEachMessageOnce(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *server.Server) {
+		const messages, size, rate = 40, 50_000, 250_000
+		fill(t, s, messages, func(int) pubsub.Record { return pubsub.Record{Value: make([]byte, size)} })
+		broker := (&link{server: s, roundTrip: roundTrip, bytesPerSecond: rate}).connect(t, jetstream.Config{})
+		start := time.Now()
+		for _, err := range broker.Read(t.Context(), "orders", pubsub.Oldest) {
+			require.NoError(t, err)
+		}
+		require.InEpsilon(t, messages*size/rate, time.Since(start).Seconds(), 0.1)
+	})
+}
