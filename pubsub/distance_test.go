@@ -179,6 +179,16 @@ func TestSlowTransferToAConsumerIsNotRepeated(t *testing.T) {
 	}
 }
 
+func TestConsumerAsksForLessIfAPageOutlastsItsLease(t *testing.T) {
+	l := &longLink{roundTrip: 4 * time.Millisecond, mbit: 0.14, inOrder: true}
+	l.run(t, times(30, 13_000), func(t *testing.T, c *Client) {
+		defer startWorker(c, Group{Concurrent: 3, Lease: 2 * time.Second}, succeed).stop()
+		time.Sleep(time.Minute)
+		require.Zero(t, l.status().Unsettled())
+		require.Empty(t, l.deadLetters())
+	})
+}
+
 func TestConsumersOfAnOldServerShareALink(t *testing.T) {
 	l := &longLink{roundTrip: 70 * time.Millisecond, mbit: 1, isOld: true}
 	l.run(t, times(20, 100_000), func(t *testing.T, c *Client) {

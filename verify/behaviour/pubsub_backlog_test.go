@@ -49,7 +49,7 @@ func TestPubsubBacklog(t *testing.T) {
 				var handled atomic.Int64
 				handle := func(ctx context.Context, m pubsub.Message) error {
 					if !rest(ctx, work*time.Duration(1+m.Offset*7%10)/10) {
-						s.cost("handlers_interrupted", 1)
+						s.cost("interrupted_or_not_handled", 1)
 						return ctx.Err()
 					}
 					if handled.Add(1) == int64(len(records)) {
@@ -62,7 +62,7 @@ func TestPubsubBacklog(t *testing.T) {
 					running.Go(func() { client.Consume(ctx, queueTopic, group, handle) })
 				}
 				running.Wait()
-				s.cost("not_handled", max(0, float64(len(records))-float64(handled.Load())))
+				s.cost("interrupted_or_not_handled", max(0, float64(len(records))-float64(handled.Load())))
 			})
 		})
 	})

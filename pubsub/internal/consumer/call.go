@@ -13,9 +13,10 @@ var errLate = errors.New("the response is late")
 // A call is a request that is under way. It belongs to the goroutine of Run.
 type call[M any] struct {
 	*Request
-	sent       time.Time
-	resultsEnd uint64    // consumer.stored once the broker has the results of the request
-	expires    time.Time // shortly before the leases of its responses end
+	sent        time.Time
+	holdsLeases bool      // the consumer had other leases then
+	resultsEnd  uint64    // consumer.stored once the broker has the results of the request
+	expires     time.Time // shortly before the leases of its responses end
 
 	taken, bytes int // the responses so far, and their size
 
@@ -36,18 +37,20 @@ type answer[M any] struct {
 
 // newCall completes a request.
 func (c *consumer[M]) newCall(q *Request, now time.Time) *call[M] {
+	holdsLeases := q.Room < c.Concurrent || len(c.pending) > 0
 	c.addPending(q)
 	q.KeepOpen, q.Copies = c.knowsPending && q.Room > 0, 1
 	if q.KeepOpen {
+		q.Room = min(q.Room, c.window.messages)
 		q.Copies = c.window.copiesOf(q)
-	} else if c.wasLate && q.Room == c.Concurrent {
+	} else if c.wasLate && !holdsLeases {
 		// No lease needs a renewal, so the response may take nearly as long as its own leases last.
 		q.Timeout = max(q.Timeout, min(c.Lease/5*4-q.Wait, maxTransferTime))
 	}
 	if q.Copies > 1 {
 		q.Wait = 0 // a copy without messages would hold up the next request
 	}
-	return &call[M]{Request: q, sent: now, resultsEnd: c.stored + uint64(c.reported), expires: c.expiry(now)}
+	return &call[M]{Request: q, sent: now, holdsLeases: holdsLeases, resultsEnd: c.stored + uint64(c.reported), expires: c.expiry(now)}
 }
 
 // exchange makes a call, and takes its responses and those of the pending calls. waiting ends when
@@ -91,7 +94,7 @@ func (c *consumer[M]) startCall(ctx context.Context, x *call[M]) {
 	ctx, x.cancel = context.WithCancel(ctx)
 	x.answers = make(chan answer[M], x.Copies)
 	for range x.Copies {
-		c.start(func() {
+		c.handlers.Go(func() {
 			r, err := c.Exchange(ctx, x.Request)
 			x.answers <- answer[M]{r, err}
 			wait.Wake(c.answered)
@@ -102,7 +105,7 @@ func (c *consumer[M]) startCall(ctx context.Context, x *call[M]) {
 // timeUntilLate leaves time to renew all leases with another request, also those of the response.
 func (c *consumer[M]) timeUntilLate(x *call[M]) time.Duration {
 	d := x.Wait + min(x.Timeout, c.Lease/2)
-	if holdsLeases := x.Room < c.Concurrent || len(c.pending) > 0; holdsLeases {
+	if x.holdsLeases {
 		d = min(d, time.Until(c.renewed.Add(c.Lease/10*7)))
 	}
 	return d
@@ -123,7 +126,11 @@ func (c *consumer[M]) takeAnswers(ctx context.Context, x *call[M]) (ended bool, 
 	}
 	x.cancel()
 	if x.KeepOpen {
-		c.window.update(x.Copies, x.bytes, time.Since(x.sent), min(c.Lease/4, shortestTimeout))
+		took := time.Since(x.sent)
+		c.window.update(x.Copies, x.bytes, took, min(c.Lease/4, shortestTimeout))
+		if took < c.Lease/2 {
+			c.window.grow()
+		}
 	}
 	return true, nil
 }

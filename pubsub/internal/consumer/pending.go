@@ -18,11 +18,11 @@ const maxTransfers = 2
 
 // addPending names the pending calls in a request, and makes it return in time to give them up.
 func (c *consumer[M]) addPending(q *Request) {
+	c.splitTimeout(q)
 	transfers := 0
 	for _, x := range c.pending {
 		q.Pending = append(q.Pending, x.Number)
 		q.Wait = min(q.Wait, max(time.Until(x.lostAt), 0))
-		q.Timeout = min(q.Timeout, max(time.Until(x.expires), c.timeout(false, 0)))
 		if x.missingBytes > 0 {
 			transfers++
 		}
@@ -30,6 +30,20 @@ func (c *consumer[M]) addPending(q *Request) {
 	if transfers >= maxTransfers || len(c.pending) == group.MaxPending {
 		q.Room = 0
 	}
+}
+
+// splitTimeout ends a retry when the leases of a pending call should end, because only another request
+// can return them. That one gets the rest of the time, so that it delays no later retry.
+func (c *consumer[M]) splitTimeout(q *Request) {
+	least := c.timeout(false, 0)
+	if q.Failures > 0 && c.timeoutRest >= least {
+		q.Timeout = min(q.Timeout, c.timeoutRest)
+	}
+	whole := q.Timeout
+	for _, x := range c.pending {
+		q.Timeout = min(q.Timeout, max(time.Until(x.expires)+c.Lease/10, least))
+	}
+	c.timeoutRest = whole - q.Timeout
 }
 
 // hasPartOfPending reports whether a request must name all leases, so that the broker can tell
@@ -112,7 +126,9 @@ func hasLostLeaseInTransit(request uint64, reports []group.Report, lost []group.
 func (c *consumer[M]) giveUpPending(ctx context.Context) {
 	c.removePending(func(x *call[M]) bool {
 		switch now := time.Now(); {
-		case ctx.Err() != nil || !c.knowsPending || !now.Before(x.expires):
+		case ctx.Err() != nil || !c.knowsPending:
+		case !now.Before(x.expires):
+			c.window.shrink(x.Room)
 		case x.missingBytes > 0 && !now.Before(x.lostAt):
 			c.Logger.WarnContext(ctx, "pubsub: messages have not arrived in time, asking again", "bytes", x.missingBytes, "waited", now.Sub(x.sent))
 			c.transferLimit.Raise()

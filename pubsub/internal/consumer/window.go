@@ -3,6 +3,8 @@ package consumer
 import (
 	"cmp"
 	"time"
+
+	"github.com/parley-go/parley/pubsub/internal/group"
 )
 
 const (
@@ -17,6 +19,7 @@ const (
 // sends a copy of its request. The window grows while the distance takes more time than the bytes.
 type window struct {
 	pages    int
+	messages int           // limits Request.Room on a link that is too slow for a whole page
 	shortest time.Duration // of all requests for messages
 }
 
@@ -47,3 +50,9 @@ func (w *window) update(pages, bytes int, took, limit time.Duration) {
 	}
 	w.pages = min(pages, 2*bytes/PageBytes+1, maxPages)
 }
+
+// shrink follows so many messages, at most, that have not arrived within their lease.
+func (w *window) shrink(messages int) { w.messages = max(min(w.messages, messages/2), 1) }
+
+// grow follows a response that has arrived within half of its lease.
+func (w *window) grow() { w.messages = min(w.messages+w.messages/2+1, group.MaxReports) }
