@@ -10,6 +10,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -80,8 +81,9 @@ func (l *longLink) delay(size int) time.Duration {
 
 // run fills the topic with messages of these sizes.
 func (l *longLink) run(t *testing.T, sizes []int, test func(*testing.T, *Client)) {
-	withLog(t, LogConfig{SegmentSize: 1 << 20}, func(t *testing.T, f *fixture) {
-		l.fixture = f
+	synctest.Test(t, func(t *testing.T) {
+		l.fixture = newFixture(t, 1, LogConfig{SegmentSize: 1 << 20})
+		defer l.Log.Close()
 		l.fill(sizes...)
 		client, err := Connect(l, "broker")
 		require.NoError(t, err)
