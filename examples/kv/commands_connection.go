@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"maps"
-	"path"
 	"slices"
 	"strings"
 
@@ -159,8 +158,7 @@ func (c *commands) configGet(r *request) error {
 	var matching []string
 	for _, name := range slices.Sorted(maps.Keys(settings)) {
 		if slices.ContainsFunc(r.args, func(pattern []byte) bool {
-			ok, err := path.Match(strings.ToLower(string(pattern)), name)
-			return ok && err == nil
+			return matchPattern(strings.ToLower(string(pattern)), name)
 		}) {
 			matching = append(matching, name, settings[name])
 		}

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"math"
-	"path"
 	"strconv"
 	"strings"
 )
@@ -133,24 +132,11 @@ func matchingKeys(keys []string, pattern []byte) (matching []string, err error) 
 	if string(pattern) == "*" {
 		return keys, nil
 	}
-	converted := escapeForPathMatch(string(pattern))
+	text := string(pattern)
 	for _, key := range keys {
-		if ok, err := path.Match(converted, escapeForPathMatch(key)); ok && err == nil {
+		if matchPattern(text, key) {
 			matching = append(matching, key)
 		}
 	}
 	return matching, nil
-}
-
-// escapeForPathMatch replaces each byte by a character, because keys are not always valid UTF-8.
-// It replaces / by another one, because * and ? do not match / in path.Match.
-func escapeForPathMatch(s string) string {
-	runes := make([]rune, len(s))
-	for i := range runes {
-		runes[i] = rune(s[i])
-		if s[i] == '/' {
-			runes[i] = 256
-		}
-	}
-	return string(runes)
 }
