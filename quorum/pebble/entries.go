@@ -151,6 +151,9 @@ func (c *entryCache) keep(set *entrySet, tag uint64, slot entrySlot) {
 	if i < 0 {
 		i = slices.Index(set.tags[:], 0)
 	}
+	if i < 0 { // such a slot can go without an evictionBit, which is never cleared
+		i = slices.IndexFunc(set.slots[:], func(s entrySlot) bool { return s.expires == slotNoRecord })
+	}
 	if i < 0 {
 		i = int(set.victim)
 		set.victim = (set.victim + 1) % slotsPerSet

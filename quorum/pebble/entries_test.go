@@ -90,3 +90,25 @@ func TestAnOverfullCacheDeniesNoRecordAndStillKnowsMostAbsentKeys(t *testing.T) 
 	require.Less(t, unknown, keys/2)
 	require.NoError(t, c.free())
 }
+
+func TestReadsOfAbsentKeysEvictAtMostOneRecordOfASet(t *testing.T) {
+	c := newEntryCache(0) // one set
+	c.loaded.Store(true)
+	const keys = 3 * slotsPerSet
+	for i := range keys {
+		c.set(key(i), hashtree.Entry{Key: key(i)})
+	}
+	for i := range 1000 {
+		_, err := c.get(key(keys+i), func() (hashtree.Entry, error) { return hashtree.Entry{}, nil })
+		require.NoError(t, err)
+	}
+	cached := 0
+	for i := range keys {
+		require.True(t, c.mayHave(key(i)))
+		if _, known := c.find(c.locate(key(i))); known {
+			cached++
+		}
+	}
+	require.Equal(t, slotsPerSet-1, cached)
+	require.NoError(t, c.free())
+}
