@@ -21,6 +21,8 @@ const backupsDir = "backups.tmp"
 func (s *Storage) WriteTo(w io.Writer) (n int64, err error) {
 	var temp string
 	defer func() { _ = os.RemoveAll(temp) }() // or the next Open does
+
+	s.commits.running.Lock() // a copy of a log that is being written can look damaged
 	err = s.use(func() (err error) {
 		if err := s.watched.checkDir(); err != nil {
 			return err
@@ -32,10 +34,9 @@ func (s *Storage) WriteTo(w io.Writer) (n int64, err error) {
 		if temp, err = os.MkdirTemp(parent, ""); err != nil {
 			return err
 		}
-		s.commits.running.Lock() // a copy of a log that is being written can look damaged
-		defer s.commits.running.Unlock()
 		return s.db.Checkpoint(filepath.Join(temp, "copy"), pebble.WithFlushedWAL())
 	})
+	s.commits.running.Unlock()
 	if err != nil {
 		return 0, err
 	}

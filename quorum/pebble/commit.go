@@ -21,7 +21,7 @@ type change struct {
 // A commitQueue collects changes while a commit is in progress. Commits run one after the other,
 // because each one writes sums that depend on the previous one.
 type commitQueue struct {
-	running sync.Mutex // held during a commit
+	running sync.Mutex // held during a commit; locked before Storage.inUse
 
 	mu   sync.Mutex
 	next *batch // guarded by mu
