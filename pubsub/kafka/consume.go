@@ -18,7 +18,7 @@ import (
 // It never returns nil. While brokers are unreachable, it logs the reason and waits.
 //
 // The error matches pubsub.ErrNotFound if the topic or the topic of [DeadLetterTopic] does not
-// exist, and pubsub.ErrInvalid for an invalid argument. If Kafka refuses the credentials, a right
+// exist for 3 s, and pubsub.ErrInvalid for an invalid argument. If Kafka refuses the credentials, a right
 // or a setting, the error matches the one of package kerr, such as kerr.GroupAuthorizationFailed.
 //
 // Some fields of group mean more than for the other brokers:
@@ -32,8 +32,9 @@ import (
 // opts configure the client. Consume refuses those that choose what to consume, how to be a member
 // of the group, or how to produce unsafely. It always reads with kgo.ReadCommitted, and replaces
 // kgo.WithContext, kgo.SessionTimeout, kgo.HeartbeatInterval and kgo.RebalanceTimeout. It fetches
-// less than kgo.FetchMaxBytes allows if its memory requires that. So that no partition waits long for
-// its turn, it limits kgo.FetchMaxWait to 500 ms, and ignores kgo.ConsumePreferringLagFn.
+// less than kgo.FetchMaxBytes allows if its [MemoryBudget] requires that. kgo.FetchMaxWait is 50 ms by
+// default and at most 500 ms. Consume ignores kgo.ConsumePreferringLagFn, because a backlog would
+// then fill each response, and the records of the other partitions would wait for its end.
 func Consume(ctx context.Context, topic string, group pubsub.Group, handle pubsub.Handler, opts ...kgo.Opt) error {
 	s, err := newSettings(topic, group, handle, opts)
 	if err != nil {
@@ -61,6 +62,7 @@ type settings struct {
 	handle    pubsub.Handler
 	opts      []kgo.Opt
 	fetchWait time.Duration // what opts say
+	budget    int           // in bytes
 }
 
 // Kafka's limit for the name of a topic, and its default minimum of the session timeout.
@@ -85,6 +87,10 @@ func newSettings(topic string, group pubsub.Group, handle pubsub.Handler, opts [
 		return s, fmt.Errorf("%w: Group.Start is %d: must be Oldest or a Since, because each partition has its own offsets", pubsub.ErrInvalid, offset)
 	case topic == "" || len(topic) > longestTopic:
 		return s, fmt.Errorf("%w: topic name of %d bytes: must have 1 to %d, to leave room in the name of the dead-letter topic", pubsub.ErrInvalid, len(topic), longestTopic)
+	}
+	s.budget, err = budgetOf(opts)
+	if err != nil {
+		return s, err
 	}
 	s.fetchWait, err = checkOptions(opts)
 	return s, err

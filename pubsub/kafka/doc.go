@@ -24,7 +24,7 @@
 //   - One key handles one record for each commit. If a commit takes 5 ms, that is 200 a second.
 //   - Processes beyond the number of partitions are idle. Adding partitions breaks the order of keys.
 //   - A partition stops when 500 of its keys are unfinished, or 32 MiB of records wait behind them.
-//     It stops earlier if the partitions of the call have used up their common 96 MiB.
+//     It stops earlier if the partitions of the call have used up their [MemoryBudget].
 //   - A crash does not count as a delivery, so a record that kills its process never becomes a dead letter.
 //   - Back-offs and pubsub.Postpone end when a partition moves to another consumer.
 //   - Retention and compaction delete unsettled records too. Keys can then go back.

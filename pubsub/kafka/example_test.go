@@ -52,6 +52,13 @@ func ExampleConsume_production() {
 	log.Print(err)
 }
 
+// With this budget, each of 20 partitions can keep 32 MiB of records behind postponed keys.
+func ExampleMemoryBudget() {
+	err := kafka.Consume(context.Background(), "orders", pubsub.Group{Name: "billing"}, charge,
+		kgo.SeedBrokers("kafka-1:9092"), kafka.MemoryBudget(1<<30))
+	log.Print(err)
+}
+
 func ExampleMonitor() {
 	var monitor kafka.Monitor
 	go func() {

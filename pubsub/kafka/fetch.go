@@ -62,8 +62,8 @@ func (m *member) fetchLimiter() func() {
 	maxPartitionBytes, _ := m.client.OptValue(kgo.FetchMaxPartitionBytes).(int32)
 	return func() {
 		expansion, brokers := m.batches.take()
-		onWire := int32(1 + float64(m.window.divideBudget(brokers))/expansion)
-		m.client.UpdateFetchMaxBytes(min(maxBytes, onWire), maxPartitionBytes)
+		onWire := 1 + float64(m.window.divideBudget(brokers))/expansion
+		m.client.UpdateFetchMaxBytes(int32(min(float64(maxBytes), onWire)), maxPartitionBytes)
 	}
 }
 

@@ -47,6 +47,7 @@ type cluster struct {
 	opts    []kgo.Opt // for all clients
 
 	commits, longestMetadata atomic.Int64
+	fetches                  atomic.Int64
 	commitDelay              atomic.Int64 // once, for the next commit
 	fetchDelay               atomic.Int64 // see onFetch
 	lostFrom                 atomic.Int64 // the offset from which a new leader lacks the records of the old one
@@ -105,6 +106,7 @@ func (c *cluster) onCommit(request kmsg.Request) (kmsg.Response, error, bool) {
 // waits for some of them under a mutex, and virtual time also stands still while a mutex blocks.
 func (c *cluster) onFetch(kmsg.Request) (kmsg.Response, error, bool) {
 	c.KeepControl()
+	c.fetches.Add(1)
 	delay := time.Duration(c.fetchDelay.Load())
 	c.SleepControl(func() { time.Sleep(delay) })
 	return nil, nil, false
@@ -221,8 +223,13 @@ type process struct {
 	handled []int // the numbers for which the handler has returned nil
 }
 
-// start runs Consume until the end of the test. A nil handler succeeds.
+// start runs Consume until the end of the test. A nil handler succeeds. Its fetches wait as long as
+// they may, which is the harder case, and makes idle virtual time ten times as cheap.
 func (c *cluster) start(group pubsub.Group, handle pubsub.Handler, opts ...kgo.Opt) *process {
+	return c.startWithDefaults(group, handle, append([]kgo.Opt{kgo.FetchMaxWait(maxFetchWait)}, opts...)...)
+}
+
+func (c *cluster) startWithDefaults(group pubsub.Group, handle pubsub.Handler, opts ...kgo.Opt) *process {
 	p := &process{done: make(chan struct{})}
 	group.Name, group.Logger = groupName, slog.New(slog.NewTextHandler(p, nil))
 	opts = slices.Concat(c.opts, []kgo.Opt{p.Option(), kgo.Dialer(p.dialer(c.network))}, opts)

@@ -65,6 +65,9 @@ func (m *member) produceLetters(ctx context.Context, letters []letter) (failed [
 		records[i] = l.toRecord(topic)
 		sources[records[i]] = l
 	}
+	if d := m.throttler.produceDelay(); d > 0 {
+		_ = wait.Sleep(ctx, d) // the client notices the end
+	}
 	var stored []letter
 	for _, result := range m.client.ProduceSync(ctx, records...) {
 		l := sources[result.Record]

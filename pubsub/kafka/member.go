@@ -31,6 +31,7 @@ type member struct {
 	window     *window
 	problems   *problems
 	batches    *batchMeter
+	throttler  *throttler
 	latestPoll atomic.Pointer[poll]
 
 	// The IDs tell topics from earlier ones with the same names. They are zero before Kafka 2.8.
@@ -48,7 +49,8 @@ type member struct {
 // runMember consumes until ctx ends or the member fails.
 func runMember(ctx context.Context, s settings) error {
 	m := &member{settings: s, problems: newProblems(s.Logger), batches: newBatchMeter(), recheckTopics: make(chan struct{}, 1)}
-	m.window = newWindow(s, m.setPause)
+	m.throttler = newThrottler(s.topic, s.Logger)
+	m.window = newWindow(s, m.throttler.setPause)
 	m.stopping, m.stop = context.WithCancel(ctx)
 	defer m.stop()
 	for _, monitor := range s.monitors() {
@@ -66,6 +68,8 @@ func runMember(ctx context.Context, s settings) error {
 	if err != nil {
 		return fmt.Errorf("%w: options: %w", pubsub.ErrInvalid, err)
 	}
+	m.throttler.client = m.client
+	defer m.throttler.close()
 	var loops sync.WaitGroup
 	err = m.awaitTopics()
 	if err == nil {
@@ -173,14 +177,5 @@ func (m *member) watchLoop(ctx context.Context) {
 			}
 		default:
 		}
-	}
-}
-
-func (m *member) setPause(partition int32, paused bool) {
-	partitions := map[string][]int32{m.topic: {partition}}
-	if paused {
-		m.client.PauseFetchPartitions(partitions)
-	} else {
-		m.client.ResumeFetchPartitions(partitions)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"math"
 	"runtime"
 	"slices"
 	"sync/atomic"
@@ -22,6 +23,8 @@ import (
 )
 
 var backlog = flag.Int("backlog", 80_000, "how many `records` of 1 KiB TestMemoryIsBoundedForEachPartition produces")
+
+const maxResponseBytes = 8 << 20 // with the default budget
 
 func liveHeap() int64 {
 	runtime.GC()
@@ -81,7 +84,7 @@ func TestStoppedPartitionsLeaveMemoryForTheOthers(t *testing.T) {
 		p := c.start(pubsub.Group{Concurrent: 8}, postponing(isZero))
 		time.Sleep(stallAfter + 2*logEndInterval)
 		require.ErrorContains(t, p.Err(), "(4 partitions have stopped)")
-		require.Less(t, p.unsettledBytes(), memoryBudget+maxResponseBytes)
+		require.Less(t, p.unsettledBytes(), defaultBudget+maxUnsettledBytes+maxResponseBytes)
 		require.True(t, p.Status().WindowFull)
 		c.produceTo(4, padded(numbered(0, 300, 300), 100<<10)...)
 		settle()
@@ -138,12 +141,13 @@ func TestStoppedPartitionsDoNotSlowTheOthers(t *testing.T) {
 // Each partition gets a part of the reserve before it stops, and keeps that.
 func TestPartitionsThatStopOneAfterTheOtherFitTheReserve(t *testing.T) {
 	const stopped = 30
+	onTop := map[string]int{"slow": 64 << 20, "postponed": 96 << 20}
 	for name, handleHotKey := range hotKeys() {
 		t.Run(name, func(t *testing.T) {
 			inCluster(t, 2+stopped, func(t *testing.T, c *cluster) {
 				p := c.start(pubsub.Group{}, func(ctx context.Context, _ pubsub.Message) error { return handleHotKey(ctx) })
 				c.stopPartitions(stopped)
-				require.Less(t, p.unsettledBytes(), memoryBudget+reserveBytes+stopped<<20)
+				require.Less(t, p.unsettledBytes(), defaultBudget+onTop[name]+stopped<<20)
 			}, kfake.Ports(19092))
 		})
 	}
@@ -280,11 +284,14 @@ func TestABacklogOfManyPartitionsFitsTheBudget(t *testing.T) {
 	})
 }
 
-func (p *process) unsettledBytes() int {
+func (p *process) unsettledBytes() (bytes int) {
 	w, _ := p.parts()
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return memoryBudget - w.unusedBytes
+	for _, partition := range w.order {
+		bytes += partition.size()
+	}
+	return bytes
 }
 
 // Kafka exceeds the limit of a partition only for the first batch of a response, and a fetch session
@@ -335,4 +342,102 @@ func TestAResponseHasSeveralBatchesThatExceedTheShareOfAPartition(t *testing.T) 
 		require.EqualValues(t, records, handled.Load())
 		require.Less(t, fetches.Load(), int64(records/5))
 	}, kfake.Ports(19092))
+}
+
+// The handlers need 1 s for the backlog of partition 0.
+func TestAQuietPartitionDoesNotSlowABusyOne(t *testing.T) {
+	const records = 300
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
+		c.produceTo(0, padded(numbered(0, records, records), 100<<10)...)
+		p := c.startWithDefaults(pubsub.Group{Concurrent: 12}, working(40*time.Millisecond, always))
+		for len(p.numbers()) == 0 {
+			time.Sleep(10 * time.Millisecond)
+		}
+		time.Sleep(1100 * time.Millisecond)
+		require.Len(t, p.numbers(), records)
+
+		before := c.fetches.Load()
+		time.Sleep(time.Second)
+		require.LessOrEqual(t, c.fetches.Load()-before, int64(20), "while it is idle")
+	}, kfake.Ports(19092))
+}
+
+// produceOneKey stores records of 100 KiB, each in its own batch. They have the key "0".
+func (c *cluster) produceOneKey(partition int32, first, n int) {
+	producer := c.client(kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.ProducerBatchMaxBytes(110<<10))
+	defer producer.Close()
+	records := padded(numbered(first, n, 1), 100<<10)
+	for _, r := range records {
+		r.Partition = partition
+	}
+	require.NoError(c.t, producer.ProduceSync(c.t.Context(), records...).FirstErr())
+}
+
+// The postponed key has almost a third of the budget, which the backlogs have used up before.
+func TestBacklogsDoNotStopThePartitionOfAPostponedKey(t *testing.T) {
+	const partitions, other = 8, 999
+	inCluster(t, partitions, func(t *testing.T, c *cluster) {
+		for id := int32(1); id < partitions; id++ {
+			c.produceOneKey(id, 100, 30)
+		}
+		p := c.start(pubsub.Group{Concurrent: 16}, func(ctx context.Context, m pubsub.Message) error {
+			if id, _ := Split(m.Offset); id != 0 {
+				return wait.Sleep(ctx, 10*time.Second)
+			}
+			return postponing(isZero)(ctx, m)
+		}, MemoryBudget(12<<20))
+		settle()
+		c.produceOneKey(0, 0, 40)
+		c.produceTo(0, numbered(other, 1, 2)...)
+		settle()
+		require.Contains(t, p.numbers(), other)
+		require.NoError(t, p.Err())
+	})
+}
+
+// The key of each partition fails for a while, and is slow afterwards.
+func TestKeysThatFailInTurnShareOneExemption(t *testing.T) {
+	const partitions, budget = 10, 6 << 20
+	inCluster(t, partitions, func(t *testing.T, c *cluster) {
+		p := c.start(pubsub.Group{Concurrent: 16}, func(ctx context.Context, m pubsub.Message) error {
+			if numberOf(m) > 0 {
+				return wait.Sleep(ctx, time.Hour)
+			}
+			if d := 4*time.Second - time.Since(m.Time); d > 0 {
+				return pubsub.Postpone(nil, d)
+			}
+			return nil
+		}, MemoryBudget(budget), kgo.FetchMaxPartitionBytes(1))
+		for id := range int32(partitions) {
+			c.produceOneKey(id, 0, 30)
+			time.Sleep(5 * time.Second)
+		}
+		require.Less(t, p.unsettledBytes(), budget+budget/3+partitions*2*minShare)
+	}, kfake.Ports(19092))
+}
+
+func TestTheBudgetDecidesWhenPartitionsStop(t *testing.T) {
+	const partitions = 3
+	for budget, handled := range map[int64]int{1 << 20: 0, 0: partitions, math.MaxInt64: partitions} {
+		inCluster(t, partitions, func(t *testing.T, c *cluster) {
+			for id := range int32(partitions) {
+				c.produceOneKey(id, 0, 30)
+				c.produceTo(id, numbered(1, 1, 2)...)
+			}
+			p := c.start(pubsub.Group{}, postponing(isZero), MemoryBudget(budget))
+			time.Sleep(stallAfter + logEndInterval)
+			require.Len(t, p.numbers(), handled)
+			if handled == 0 {
+				require.ErrorContains(t, p.Err(), "its share of the 1 MiB")
+			}
+		}, kfake.Ports(19092))
+	}
+}
+
+func TestATinyBudgetIsInvalid(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		for _, budget := range []int64{-1, 512, 1<<20 - 1} {
+			require.ErrorIs(t, c.start(pubsub.Group{}, nil, MemoryBudget(budget)).result(t), pubsub.ErrInvalid)
+		}
+	})
 }

@@ -1,10 +1,11 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
+	"math"
 	"reflect"
 	"slices"
 	"time"
@@ -14,8 +15,41 @@ import (
 	"github.com/parley-go/parley/pubsub"
 )
 
-// maxFetchWait limits kgo.FetchMaxWait, because a resumed partition waits for the running fetch.
-const maxFetchWait = 500 * time.Millisecond
+// The default and the limit of kgo.FetchMaxWait. Kafka holds a fetch of quiet partitions that long,
+// and a resumed partition waits for it. The client can neither end that fetch nor change the wait.
+const (
+	defaultFetchWait = 50 * time.Millisecond
+	maxFetchWait     = 500 * time.Millisecond
+)
+
+// MemoryBudget returns an option for Consume that sets how many bytes of records its partitions
+// share: at least 1 MiB, or 0 for the default of 96 MiB. Raise it if partitions stop at their
+// shares, or if the records of all running handlers do not fit.
+//
+// The budget is no hard limit. Slow and failing keys can double it, and each partition can fetch
+// a whole batch beyond it. docs/kafka.md has the formula.
+func MemoryBudget(bytes int64) kgo.Opt { return budgetOption{kgo.WithHooks(), bytes} }
+
+// A budgetOption means nothing to the client.
+type budgetOption struct {
+	kgo.Opt
+	bytes int64
+}
+
+// budgetOf returns the last MemoryBudget among some options, or the default.
+func budgetOf(opts []kgo.Opt) (int, error) {
+	var bytes int64
+	for _, opt := range opts {
+		if opt, ok := opt.(budgetOption); ok {
+			bytes = opt.bytes
+		}
+	}
+	bytes = cmp.Or(bytes, defaultBudget)
+	if bytes < minBudget {
+		return 0, fmt.Errorf("%w: MemoryBudget is %d bytes: must be at least %d MiB", pubsub.ErrInvalid, bytes, minBudget>>20)
+	}
+	return int(min(bytes, math.MaxInt/2)), nil
+}
 
 // refusedOptions has the reason for each option that Consume cannot work with. constant: a table.
 var refusedOptions = []struct {
@@ -37,9 +71,7 @@ func checkOptions(opts []kgo.Opt) (fetchWait time.Duration, _ error) {
 	if slices.Contains(opts, nil) {
 		return 0, fmt.Errorf("%w: an option is nil", pubsub.ErrInvalid)
 	}
-	offline := []kgo.Opt{
-		kgo.Dialer(func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }),
-	}
+	offline := []kgo.Opt{kgo.Dialer(refuseDial), kgo.FetchMaxWait(defaultFetchWait)}
 	plain, err := kgo.NewClient(offline...)
 	if err != nil {
 		return 0, err
@@ -78,14 +110,14 @@ func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
 	}
 	required := []kgo.Opt{
 		kgo.WithContext(ctx),
-		kgo.WithHooks(connectHook{m}, m.batches),
+		kgo.WithHooks(connectHook{m}, m.batches, m.throttler),
 		kgo.ConsumerGroup(m.Name),
 		kgo.DisableAutoCommit(),
 		kgo.SessionTimeout(m.session()),
 		kgo.HeartbeatInterval(time.Second),
 		kgo.RebalanceTimeout(m.session() + min(m.Grace, 24*time.Hour) + time.Minute),
 		kgo.FetchMaxWait(min(m.fetchWait, maxFetchWait)),
-		kgo.ConsumePreferringLagFn(nil), // a backlog would fill each response, and starve a quiet partition
+		kgo.ConsumePreferringLagFn(nil),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.KeepControlRecords(), // a commit must pass the marker at the end of a transaction
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

@@ -45,13 +45,18 @@ type partition struct {
 
 	version, committed uint64 // they differ if the checkpoint has changed since the last commit
 	paused, leaving    bool
-	isStuck            bool // at the latest division of the budget, it had many unsettled records, or they had long waited behind a failed head
+
+	// These fields are from the latest division of the budget.
+	isStuck     bool // it had many unsettled records, or they had long waited behind a failed head
+	failedBytes int  // the result of failedKeyBytes
+	exemptBytes int  // how much of its size is outside of the budget
 }
 
 // A keyQueue has the unsettled records of a key. The first is the head.
 type keyQueue struct {
 	key     string
 	records []*record
+	bytes   int // of the records
 }
 
 // size estimates the memory of the queue without its records. It is at most the size of one record.
@@ -130,6 +135,7 @@ func (p *partition) reach() *record {
 	p.bytes += r.size
 	if q := p.keys[r.key]; q != nil {
 		q.records = append(q.records, r)
+		q.bytes += r.size
 		if len(q.records) == 1 {
 			p.holdHead(r)
 			p.unlist(q)
@@ -137,7 +143,7 @@ func (p *partition) reach() *record {
 		return nil
 	}
 	if r.key != "" {
-		p.keys[r.key] = &keyQueue{key: r.key, records: []*record{r}}
+		p.keys[r.key] = &keyQueue{key: r.key, records: []*record{r}, bytes: r.size}
 	}
 	p.heads[r.offset] = r
 	return r
@@ -177,6 +183,7 @@ func (p *partition) settle(r *record, now time.Time) {
 	}
 	q.records[0] = nil
 	q.records = q.records[1:]
+	q.bytes -= r.size
 	switch {
 	case len(q.records) > 0:
 		p.holdHead(q.records[0])
@@ -235,14 +242,18 @@ func (p *partition) nextHead() (head *record) {
 	return head
 }
 
-// hasFailedHead reports whether a handler has failed on an unsettled record, or has postponed it.
-func (p *partition) hasFailedHead() bool {
+// failedKeyBytes returns the size of the heads that have failed or are postponed, and of the records behind them.
+func (p *partition) failedKeyBytes() (bytes int) {
 	for _, r := range p.heads {
-		if r.hasFailed {
-			return true
+		switch {
+		case !r.hasFailed:
+		case r.key == "":
+			bytes += r.size
+		default:
+			bytes += p.keys[r.key].bytes
 		}
 	}
-	return false
+	return bytes
 }
 
 // isMostlyWaiting reports whether the records behind the heads take more memory than the heads.

@@ -25,6 +25,10 @@ func (m *member) explainStalls(ctx context.Context, positions map[int32]int64) e
 		if err == nil && len(f.Records) == 0 {
 			m.window.noteGap(id, position, next)
 		}
+		isSlowed, quotaErr := m.throttler.explainStall(id)
+		if errors.Is(err, errThrottled) || isSlowed && len(f.Records) > 0 {
+			f, err = kgo.FetchPartition{}, quotaErr
+		}
 		switch {
 		case err != nil:
 			return fmt.Errorf("cannot read partition %d of topic %s: %w", id, m.topic, err)
@@ -49,6 +53,10 @@ func (m *member) fetchOnce(ctx context.Context, id int32, offset int64) (_ kgo.F
 	if i < 0 {
 		return kgo.FetchPartition{}, 0, kerr.LeaderNotAvailable
 	}
+	leader := described.Partitions[i].Leader
+	if m.throttler.isThrottling(leader) {
+		return kgo.FetchPartition{}, 0, errThrottled
+	}
 	p := kmsg.NewFetchRequestTopicPartition()
 	p.Partition, p.FetchOffset, p.PartitionMaxBytes = id, offset, 64<<10
 	request := kmsg.NewPtrFetchRequest()
@@ -56,9 +64,12 @@ func (m *member) fetchOnce(ctx context.Context, id int32, offset int64) (_ kgo.F
 	request.Topics = []kmsg.FetchRequestTopic{{Topic: m.topic, TopicID: m.topicID, Partitions: []kmsg.FetchRequestTopicPartition{p}}}
 	ctx, cancel := context.WithTimeout(ctx, stallAfter) // it waits behind a fetch of the client
 	defer cancel()
-	response, err := request.RequestWith(ctx, m.client.Broker(int(described.Partitions[i].Leader)))
+	response, err := request.RequestWith(ctx, m.client.Broker(int(leader)))
 	if err != nil {
 		return kgo.FetchPartition{}, 0, err
+	}
+	if len(response.Topics) == 0 && response.ThrottleMillis > 0 {
+		return kgo.FetchPartition{}, 0, errThrottled
 	}
 	if len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
 		return kgo.FetchPartition{}, 0, errors.Join(errors.New("its leader says nothing about it"), kerr.ErrorForCode(response.ErrorCode))

@@ -36,7 +36,7 @@ type window struct {
 	expected      map[int32]bool // the client is reading their commits
 	expectedSince time.Time      // it outlasts the joins after errors
 	leftOut       map[int32]bool // the partitions for which Group.Start is unknown
-	unusedBytes   int            // of the memoryBudget
+	unusedBytes   int            // of the budget
 	stuckBytes    int            // of the partitions that are stuck
 	backlogs      int            // how many of the others may have records to fetch
 
@@ -61,7 +61,7 @@ func newWindow(s settings, setPause func(partition int32, paused bool)) *window 
 		settings: s, start: time.Now(), setPause: setPause,
 		wakeExchange: make(chan struct{}, 1), wakeCommitter: make(chan struct{}, 1), wakeLetters: make(chan struct{}, 1),
 		state: group.New(1, math.MaxUint64), partitions: map[int32]*partition{},
-		expected: map[int32]bool{}, leftOut: map[int32]bool{}, unusedBytes: memoryBudget,
+		expected: map[int32]bool{}, leftOut: map[int32]bool{}, unusedBytes: s.budget,
 	}
 }
 
@@ -90,6 +90,7 @@ func (w *window) assign(id int32, c checkpoint) {
 	p := newPartition(id, c, time.Now())
 	w.partitions[id], w.expectedSince = p, time.Time{}
 	w.order = append(w.order, p)
+	w.setPause(id, false) // the client keeps a pause from an earlier assignment
 	wait.Wake(w.wakeCommitter)
 }
 
@@ -279,9 +280,6 @@ func (w *window) remove(ids []int32) {
 		w.cancel(p)
 		for _, r := range p.heads {
 			w.state.Settle(r.id())
-		}
-		if p.paused { // the client would keep the pause for the next assignment
-			w.setPause(p.id, false)
 		}
 		w.droppedByPartitions += p.dropped
 		delete(w.partitions, p.id)

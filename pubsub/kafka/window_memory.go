@@ -10,28 +10,54 @@ import (
 // The partitions of a call share one budget, with dynamic thresholds as in the buffer of a network
 // switch. A partition is fetched while it has less than the unused part of the budget. Large
 // partitions therefore pause first, and leave room for the others.
+//
+// Up to the same amount again comes on top. A third is for the records of failed keys, so that the
+// backlogs of other partitions cannot stop theirs. Two thirds replace what stuck partitions hold,
+// because the others must read ahead for a round trip and the wait of a fetch.
 const (
-	memoryBudget = 96 << 20
-	// reserveBytes is how much of the memory of stuck partitions the others get on top of the budget.
-	// They must read ahead, because a resumed partition waits for the running fetch.
-	reserveBytes = 64 << 20
+	defaultBudget = 96 << 20
+	minBudget     = 1 << 20
 	// minShare is what a partition may have in any case, so that none starves.
 	minShare = 256 << 10
-	// The memory that the records of one response should take is between these.
+	// minResponseBytes is the memory that the records of one response may take in any case.
 	minResponseBytes = 512 << 10
-	maxResponseBytes = 8 << 20
 )
 
+func (s settings) maxExemptBytes() int   { return s.budget / 3 }
+func (s settings) reserveBytes() int     { return s.budget - s.maxExemptBytes() }
+func (s settings) maxResponseBytes() int { return s.budget / 12 }
+
 // share returns the size of all records of a partition at which its fetching pauses.
-func (w *window) share(p *partition) int {
+func (w *window) share(p *partition) int { return w.budgetShare(p) + min(p.exemptBytes, p.failedBytes) }
+
+func (w *window) budgetShare(p *partition) int {
 	if p.isStuck {
 		return max(w.unusedBytes, minShare)
 	}
 	return max(w.unusedBytes, w.readAhead())
 }
 
+// exemptFailedKeys takes the records of failed keys out of the budget, as far as there is room.
+// When a key recovers, its partition occupies that room until it is back within its share.
+func (w *window) exemptFailedKeys() {
+	room := w.maxExemptBytes()
+	for _, p := range w.order {
+		p.failedBytes = 0
+		if p.size() >= minShare { // a smaller partition never pauses
+			p.failedBytes = p.failedKeyBytes()
+		}
+		p.exemptBytes = min(p.exemptBytes, max(p.failedBytes, p.size()-w.budgetShare(p)))
+		room -= p.exemptBytes
+	}
+	for _, p := range w.order {
+		more := min(max(p.failedBytes-p.exemptBytes, 0), room)
+		p.exemptBytes += more
+		room -= more
+	}
+}
+
 // fetchable returns the memory that is left for the partitions that are not stuck.
-func (w *window) fetchable() int { return w.unusedBytes + min(w.stuckBytes, reserveBytes) }
+func (w *window) fetchable() int { return w.unusedBytes + min(w.stuckBytes, w.reserveBytes()) }
 
 // readAhead returns the size of the fetched records of a partition at which its fetching pauses.
 func (w *window) readAhead() int {
@@ -44,18 +70,19 @@ func (w *window) divideBudget(brokers int) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.updatePauses()
-	return min(max(w.fetchable()/max(2*brokers, 4), minResponseBytes), maxResponseBytes)
+	return max(min(w.fetchable()/max(2*brokers, 4), w.maxResponseBytes()), minResponseBytes)
 }
 
 func (w *window) updatePauses() {
 	now := time.Now()
-	w.unusedBytes, w.stuckBytes, w.backlogs = memoryBudget, 0, 0
+	w.exemptFailedKeys()
+	w.unusedBytes, w.stuckBytes, w.backlogs = w.budget, 0, 0
 	for _, p := range w.order {
-		w.unusedBytes -= p.size()
-		isBlocked := p.size() >= minShare && now.Sub(p.movedAt) >= stuckAfter && p.hasFailedHead()
+		w.unusedBytes -= p.size() - p.exemptBytes
+		isBlocked := now.Sub(p.movedAt) >= stuckAfter && p.failedBytes > 0
 		p.isStuck = isBlocked || p.bytes >= maxFetchedBytes
 		if p.isStuck {
-			w.stuckBytes += p.size()
+			w.stuckBytes += p.size() - p.exemptBytes
 			continue
 		}
 		isNew := p.logEnd == 0 && now.Sub(p.fetchedAt) < time.Second // its first fetch will tell

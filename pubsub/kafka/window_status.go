@@ -77,7 +77,7 @@ func (w *window) isStopped(p *partition, now time.Time) bool {
 	if now.Sub(p.movedAt) < stallAfter { // many slow partitions pause at their shares
 		return false
 	}
-	return len(p.ready) == 0 && p.size() >= w.share(p) && p.unread() < p.logEnd && (p.hasFailedHead() || p.isMostlyWaiting())
+	return len(p.ready) == 0 && p.size() >= w.share(p) && p.unread() < p.logEnd && (p.failedKeyBytes() > 0 || p.isMostlyWaiting())
 }
 
 // stoppedPartitions returns an error that names the first stopped partition and its limit, or nil.
@@ -98,7 +98,7 @@ func (w *window) stoppedPartitions() error {
 	limit := "Kafka uses its offsets again while earlier records are unsettled"
 	switch {
 	case len(p.fetched) == 0:
-		limit = fmt.Sprintf("it has its share of the %d MiB for all partitions", memoryBudget>>20)
+		limit = fmt.Sprintf("it has its share of the %d MiB for all partitions", w.budget>>20)
 	case len(p.heads) >= maxHeads:
 		limit = fmt.Sprintf("it has the limit of %d unfinished keys", maxHeads)
 	case p.bytes >= maxUnsettledBytes:

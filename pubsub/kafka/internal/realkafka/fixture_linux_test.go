@@ -273,7 +273,7 @@ type consumer struct {
 }
 
 // start runs Consume until the end of the test. A nil handler succeeds.
-func (o *topic) start(group pubsub.Group, handle pubsub.Handler) *consumer {
+func (o *topic) start(group pubsub.Group, handle pubsub.Handler, opts ...kgo.Opt) *consumer {
 	ctx, cancel := context.WithCancel(context.Background())
 	c := &consumer{t: o.t, id: rand.Text(), cancel: cancel, done: make(chan struct{})}
 	group.Name = o.group
@@ -289,9 +289,10 @@ func (o *topic) start(group pubsub.Group, handle pubsub.Handler) *consumer {
 		fmt.Fprintln(&c.handled, numberOf(m))
 		return nil
 	}
+	opts = append([]kgo.Opt{kgo.SeedBrokers(servers.brokers()...), kgo.ClientID(c.id), kgo.Dialer(c.dial), c.Option()}, opts...)
 	go func() {
 		defer close(c.done)
-		c.err = kafka.Consume(ctx, o.name, group, recording, kgo.SeedBrokers(servers.brokers()...), kgo.ClientID(c.id), kgo.Dialer(c.dial), c.Option())
+		c.err = kafka.Consume(ctx, o.name, group, recording, opts...)
 	}()
 	o.t.Cleanup(func() {
 		problem := c.Err()
