@@ -70,7 +70,11 @@ type congestedHost struct {
 
 // runCongested starts groups on three hosts. Host a leads all of them.
 func runCongested(t *testing.T, groups int, config raft.Config, f func(t *testing.T, a, b, c *congestedHost)) {
-	sim.Run(t, tenMillisecondRTT, func(w *sim.World) {
+	runCongestedAt(t, 10*time.Millisecond, groups, config, f)
+}
+
+func runCongestedAt(t *testing.T, roundTrip time.Duration, groups int, config raft.Config, f func(t *testing.T, a, b, c *congestedHost)) {
+	sim.Run(t, sim.Config{Faults: sim.Faults{Delay: sim.Constant(roundTrip / 2)}}, func(w *sim.World) {
 		t := w.T()
 		var hosts [3]congestedHost
 		for i, name := range abc {
@@ -90,7 +94,7 @@ func runCongested(t *testing.T, groups int, config raft.Config, f func(t *testin
 			require.NoError(t, n.Ready(t.Context()))
 			require.NoError(t, n.TransferLeadership(t.Context(), "a"))
 		}
-		time.Sleep(time.Second)
+		time.Sleep(2 * time.Second)
 		hosts[0].calls.Store(0)
 		f(t, &hosts[0], &hosts[1], &hosts[2])
 	})
@@ -143,6 +147,18 @@ func TestIdleGroupNeedsNoConfirmations(t *testing.T) {
 		runCongested(t, 1, config, func(t *testing.T, a, _, _ *congestedHost) {
 			time.Sleep(5 * time.Second)
 			require.Zero(t, a.calls.Load())
+		})
+	}
+}
+
+func TestFarGroupsNeedConfirmationsOnlyWhileCongested(t *testing.T) {
+	for _, roundTrip := range []time.Duration{170, 200, 250, 300, 400} {
+		runCongestedAt(t, roundTrip*time.Millisecond, 2, raft.Config{}, func(t *testing.T, a, b, _ *congestedHost) {
+			time.Sleep(3 * time.Second)
+			require.Zero(t, a.calls.Load())
+			a.setCongested(true)
+			time.Sleep(3 * time.Second)
+			require.Equal(t, "a", b.nodes[0].Status().Leader)
 		})
 	}
 }

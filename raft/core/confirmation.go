@@ -48,6 +48,7 @@ func (s *stopwatch) elapsed(now time.Duration) time.Duration {
 
 // maybeRequestConfirmation is called with each heartbeat that needs a reply.
 func (c *Core) maybeRequestConfirmation(p *peer) {
+	p.replyRequested = c.now
 	p.withoutReply.start(c.now)
 	p.withoutProgress.start(c.now)
 	if !c.needsConfirmation(p) {
@@ -69,11 +70,20 @@ func (c *Core) needsConfirmation(p *peer) bool {
 	}
 	interval := c.confirmationInterval()
 	late := p.withoutReply.elapsed(c.now) >= interval
+	if c.isFar(p) {
+		late = late && c.now-p.lastReply > c.config.Election/4+c.config.Heartbeat
+	}
 	if reads := c.leaderState.pendingReads; len(reads) > 0 && p.confirmedRound < reads[0].round {
 		late = late || c.now-reads[0].since >= c.config.Election
 		interval /= 4
 	}
 	return late && c.now-p.confirmationRequested >= interval
+}
+
+// isFar reports whether the distance alone could make each reply of a peer late. The leader asks such
+// a peer for replies at even intervals, and only a gap between them counts.
+func (c *Core) isFar(p *peer) bool {
+	return c.config.Confirmations && p.roundTrip >= c.confirmationInterval()*7/8
 }
 
 // handleConfirm answers the leader that this node already follows, and no other node.

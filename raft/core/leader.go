@@ -180,6 +180,9 @@ func (c *Core) replyOptionalIndex(p *peer) uint64 {
 	if !idle || c.now-p.lastReply >= c.config.Election/4 {
 		return 0
 	}
+	if c.isFar(p) && c.now-p.replyRequested >= c.config.Election/4 {
+		return 0
+	}
 	return p.matchIndex
 }
 

@@ -41,13 +41,20 @@ func (n *simNode) receiveConfirmation(m *Message) {
 }
 
 // congest lets the messages of a node wait. With some luck, a leader also loses one follower, which then
-// asks for votes while the reads of the leader depend on confirmations.
+// asks for votes or takes over while the reads of the leader depend on confirmations.
 func (w *simWorld) congest(n, other *simNode) {
 	d := w.randomDuration(2)
 	w.logf("%s is congested for %v", n.name, d)
+	transfers := n.isLeader() && w.chance(0.3)
+	if transfers {
+		w.transferTo(n, other)
+	}
 	w.faultFor(d, func() { n.congested = true }, n.endCongestion)
-	if w.chance(0.5) {
+	if !transfers && w.chance(0.7) {
 		w.faultFor(d, func() { w.loop.Cut(n.id, other.id) }, func() { w.loop.Mend(n.id, other.id) })
+	}
+	if w.chance(0.8) {
+		w.faultFor(d, func() { w.loop.Cut(other.id, n.id) }, func() { w.loop.Mend(other.id, n.id) })
 	}
 	w.scheduleFault(w.plan.election, func() { w.keepReading(n) })
 }
