@@ -70,18 +70,20 @@ func (c *Core) needsConfirmation(p *peer) bool {
 	}
 	interval := c.confirmationInterval()
 	late := p.withoutReply.elapsed(c.now) >= interval
+	readLimit := c.config.Election
 	if c.isFar(p) {
+		readLimit = p.roundTrip + c.config.Heartbeat/8
 		late = late && c.now-p.lastReply > c.config.Election/4+c.config.Heartbeat
 	}
 	if reads := c.leaderState.pendingReads; len(reads) > 0 && p.confirmedRound < reads[0].round {
-		late = late || c.now-reads[0].since >= c.config.Election
+		late = late || c.now-reads[0].since >= readLimit
 		interval /= 4
 	}
 	return late && c.now-p.confirmationRequested >= interval
 }
 
 // isFar reports whether the distance alone could make each reply of a peer late. The leader asks such
-// a peer for replies at even intervals, and only a gap between them counts.
+// a peer for replies at even intervals, and only a gap between them or a waiting read counts.
 func (c *Core) isFar(p *peer) bool {
 	return c.config.Confirmations && p.roundTrip >= c.confirmationInterval()*7/8
 }

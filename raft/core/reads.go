@@ -7,8 +7,8 @@ import "time"
 type pendingRead struct {
 	id    uint64
 	index uint64
-	round uint64 // the heartbeat round that has to be confirmed
-	since time.Duration
+	round uint64        // the heartbeat round that has to be confirmed
+	since time.Duration // when it began to wait for that round
 }
 
 // A ReadState is the answer to ReadIndex: once the entry at Index is applied, the state
@@ -69,6 +69,7 @@ func (c *Core) releaseReads() {
 	}
 	l.pendingReads = l.pendingReads[:copy(l.pendingReads, l.pendingReads[n:])]
 	if len(l.pendingReads) > 0 && l.pendingReads[0].round > l.round {
+		l.pendingReads[0].since = c.now
 		c.broadcastHeartbeat()
 	}
 }
