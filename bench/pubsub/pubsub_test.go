@@ -45,6 +45,7 @@ type implementation struct {
 var implementations = []implementation{
 	{"parley", startParley},
 	{"channels", startChannels},
+	{"cancellable-channels", startCancellableChannels},
 	{"cskr", startCskr},
 	{"EventBus", startEventBus},
 	{"watermill", startWatermill},
@@ -53,7 +54,9 @@ var implementations = []implementation{
 
 // BenchmarkDeliver publishes a fixed number of messages from one goroutine, and waits until every
 // subscriber has handled them. It repeats that with the same subscribers. Plain channels have no
-// subjects, but count for the lead, because every subscriber gets every message. The publisher of
+// subjects, but count for the lead, because every subscriber gets every message. With
+// cancellable-channels, each send and each receive is a select that also waits for a context. The
+// publisher and each subscriber have a context of their own there, and also with Parley. The publisher of
 // watermill waits for the subscribers after each message, because only then does it keep the order.
 func BenchmarkDeliver(b *testing.B) {
 	for _, row := range []struct{ subscribers, messages int }{{1, 100_000}, {10, 10_000}, {1000, 1000}} {
@@ -105,13 +108,16 @@ func startParley(b *testing.B, handlers []func(int)) (publish func(int), stop fu
 			b.Fatal(err)
 		}
 		loops.Go(func() {
-			for m := range sub.Messages(context.Background()) {
+			ctx, cancel := context.WithCancel(b.Context())
+			defer cancel()
+			for m := range sub.Messages(ctx) {
 				handle(m.Value)
 			}
 		})
 	}
+	ctx := b.Context()
 	publish = func(v int) {
-		if _, err := bus.Publish(context.Background(), subject, v); err != nil {
+		if _, err := bus.Publish(ctx, subject, v); err != nil {
 			b.Fatal(err)
 		}
 	}
@@ -141,6 +147,40 @@ func startChannels(_ *testing.B, handlers []func(int)) (publish func(int), stop 
 		loops.Wait()
 	}
 	return publish, stop
+}
+
+func startCancellableChannels(b *testing.B, handlers []func(int)) (publish func(int), stop func()) {
+	ctx, cancel := context.WithCancel(b.Context())
+	channels := make([]chan int, len(handlers))
+	var loops sync.WaitGroup
+	for i, handle := range handlers {
+		channels[i] = make(chan int, buffer)
+		loops.Go(func() { receiveUntilCancelled(ctx, channels[i], handle) })
+	}
+	publish = func(v int) {
+		for _, c := range channels {
+			select {
+			case c <- v:
+			case <-ctx.Done():
+				return
+			}
+		}
+	}
+	return publish, func() { cancel(); loops.Wait() }
+}
+
+// receiveUntilCancelled derives a context, so that the subscribers do not contend for one Done channel.
+func receiveUntilCancelled(ctx context.Context, messages <-chan int, handle func(int)) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	for {
+		select {
+		case v := <-messages:
+			handle(v)
+		case <-ctx.Done():
+			return
+		}
+	}
 }
 
 func startCskr(_ *testing.B, handlers []func(int)) (publish func(int), stop func()) {
