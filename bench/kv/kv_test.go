@@ -13,15 +13,20 @@
 //
 // The clients are spread over the servers, and each sends one command at a time. They use 10,000 keys
 // in turn, with values of 16 bytes. The servers begin empty for Put, and with all keys for Get. A run
-// lasts a second and a half. Its processor time includes what the servers do until they are idle.
+// lasts a second and a half, unless its table says otherwise. Its processor time includes what the
+// servers do until they are idle.
 package kv
 
 import (
 	"fmt"
 	"os/exec"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/gomodule/redigo/redis"
+	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/bench/kv/servers"
 )
@@ -31,14 +36,20 @@ const (
 	valueSize = 16
 	size      = 3 // servers
 	runTime   = 1500 * time.Millisecond
+
+	manyClients = 64
+	longRunTime = 25 * time.Second
 )
 
 func TestMain(m *testing.M) { servers.Main(m) }
 
+// BenchmarkPut lets 64 clients write to Parley and to etcd for 25 s, so that a run includes snapshots.
+// One client would need about a minute for the 100,000 entries after which kv takes a snapshot, so
+// its rows include none.
 func BenchmarkPut(b *testing.B) {
 	benchmark(b, 0, put, []implementation{
-		{name: "parley", start: startParley},
-		{name: "etcd", start: servers.StartEtcd},
+		{name: "parley", start: startParley, takesSnapshots: true},
+		{name: "etcd", start: servers.StartEtcd, takesSnapshots: true},
 		{name: "redis-wait/without=failover", start: servers.StartRedisWithWait, needs: servers.RedisProgram},
 		{name: "redis/without=a confirmed copy", start: servers.StartRedis, needs: servers.RedisProgram},
 		{name: "answer/without=storage", start: servers.StartAnswering},
@@ -65,6 +76,15 @@ type implementation struct {
 	name  string
 	start func(b *testing.B, dir string, count int) servers.Cluster
 	needs string // a program that must be installed, or nothing
+
+	takesSnapshots bool
+}
+
+func (i implementation) runTime(clients int) time.Duration {
+	if i.takesSnapshots && clients == manyClients {
+		return longRunTime
+	}
+	return runTime
 }
 
 func skipUnlessInstalled(b *testing.B, program string) {
@@ -81,16 +101,28 @@ func startParley(b *testing.B, dir string, count int) servers.Cluster {
 func benchmark(b *testing.B, firstKeys int, command servers.Command, impls []implementation) {
 	for _, impl := range impls {
 		var c servers.Cluster // starts in the first case that -bench selects
-		for _, clients := range []int{1, 64} {
+		for _, clients := range []int{1, manyClients} {
 			b.Run(fmt.Sprintf("clients=%d/impl=%s", clients, impl.name), func(run *testing.B) {
 				skipUnlessInstalled(run, impl.needs)
 				if c.Size() == 0 {
 					c = impl.start(b, b.TempDir(), size)
 					c.Send(run, firstKeys, put)
 				}
-				c.Run(run, clients, runTime, command).Report(run)
+				c.Run(run, clients, impl.runTime(clients), command).Report(run)
+				if impl.name == "parley" {
+					reportSnapshots(run, c)
+				}
 			})
 		}
 		c.Stop()
 	}
+}
+
+// reportSnapshots adds to the output how many snapshots a server of kv has taken.
+func reportSnapshots(b *testing.B, c servers.Cluster) {
+	info, err := servers.Info(c.Connect(b, 0).(redis.Conn))
+	require.NoError(b, err)
+	snapshots, err := strconv.ParseFloat(info["snapshots_taken"], 64)
+	require.NoError(b, err)
+	b.ReportMetric(snapshots, "snapshots")
 }

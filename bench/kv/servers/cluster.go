@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -150,6 +151,17 @@ func (c redisConnection) Put(key, value string) error {
 func (c redisConnection) Get(key string) error {
 	_, err := redis.Bytes(c.Do("GET", key))
 	return err
+}
+
+// Info returns the fields of the command INFO.
+func Info(c redis.Conn) (map[string]string, error) {
+	text, err := redis.String(c.Do("INFO"))
+	fields := map[string]string{}
+	for line := range strings.Lines(text) {
+		name, value, _ := strings.Cut(strings.TrimSpace(line), ":")
+		fields[name] = value
+	}
+	return fields, err
 }
 
 // An EtcdConnection is a Connection to etcd.

@@ -2,9 +2,7 @@ package servers
 
 import (
 	"fmt"
-	"io"
 	"net"
-	"net/url"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -15,7 +13,6 @@ import (
 	"github.com/gomodule/redigo/redis"
 	"github.com/stretchr/testify/require"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/etcd/server/v3/embed"
 	"go.uber.org/zap"
 )
 
@@ -69,16 +66,12 @@ func dialRedis(b *testing.B, address string) redisConnection {
 	return redisConnection{conn}
 }
 
-// etcdVariable tells a process of this test program to run one etcd server. Its value has
-// the name, the folder, the addresses for clients and peers, and the whole cluster.
-const etcdVariable = "BENCH_ETCD_SERVER"
-
 // Main is the TestMain of a benchmark that starts etcd or the servers that only answer.
 func Main(m *testing.M) {
 	var err error
 	switch etcd, answer := os.Getenv(etcdVariable), os.Getenv(answerVariable); {
 	case etcd != "":
-		err = runEtcd(strings.Split(etcd, " "))
+		err = runEtcd(etcd)
 	case answer != "":
 		err = runAnswering(answer)
 	default:
@@ -104,10 +97,10 @@ func StartEtcd(b *testing.B, dir string, count int) Cluster {
 		return EtcdConnection{Client: client}
 	}}
 	for i := range count {
-		cmd := exec.Command(os.Args[0])
-		cmd.Env = append(os.Environ(), etcdVariable+"="+strings.Join([]string{
-			fmt.Sprint(i), filepath.Join(dir, fmt.Sprint(i)), "http://" + addresses[count+i], "http://" + addresses[i], strings.Join(peers, ","),
-		}, " "))
+		cmd := Etcd{
+			Name: fmt.Sprint(i), Dir: filepath.Join(dir, fmt.Sprint(i)),
+			ClientURL: "http://" + addresses[count+i], PeerURL: "http://" + addresses[i], Cluster: strings.Join(peers, ","),
+		}.Command(b)
 		c.processes = append(c.processes, start(b, cmd))
 	}
 	for i := range count {
@@ -127,31 +120,6 @@ func savedAddresses(b *testing.B, dir string, count int) []string {
 	require.NoError(b, os.MkdirAll(dir, 0o700))
 	require.NoError(b, os.WriteFile(path, []byte(strings.Join(addresses, " ")), 0o600))
 	return addresses
-}
-
-// runEtcd runs an etcd server with its default settings until standard input is closed.
-func runEtcd(arguments []string) error {
-	config := embed.NewConfig()
-	config.Name, config.Dir = arguments[0], arguments[1]
-	clients, err := url.Parse(arguments[2])
-	if err != nil {
-		return err
-	}
-	peers, err := url.Parse(arguments[3])
-	if err != nil {
-		return err
-	}
-	config.ListenClientUrls, config.AdvertiseClientUrls = []url.URL{*clients}, []url.URL{*clients}
-	config.ListenPeerUrls, config.AdvertisePeerUrls = []url.URL{*peers}, []url.URL{*peers}
-	config.InitialCluster = arguments[4]
-	config.LogLevel = "error"
-	server, err := embed.StartEtcd(config)
-	if err != nil {
-		return err
-	}
-	defer server.Close()
-	_, err = io.Copy(io.Discard, os.Stdin)
-	return err
 }
 
 // freeAddresses returns addresses with different free ports.
