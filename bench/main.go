@@ -40,7 +40,7 @@ func main() {
 	flag.Parse()
 	folders := flag.Args()
 	if len(folders) == 0 && !*onlyHeadlines {
-		folders = benchFolders()
+		folders = slices.DeleteFunc(benchFolders(), isSwitchedOff)
 	}
 	var err error
 	switch {
@@ -70,6 +70,11 @@ func benchFolders() (folders []string) {
 		}
 	}
 	return folders
+}
+
+// isSwitchedOff reports whether a folder runs only on request, and has not been requested.
+func isSwitchedOff(folder string) bool {
+	return folder == "network" && os.Getenv("BENCH_NETWORK") == ""
 }
 
 // printSections measures each folder, and prints its section.

@@ -141,7 +141,7 @@ func (r row) best(counts func(column) bool) (best []float64) {
 // cost is lower for a better median.
 func (r row) cost(values []float64) float64 {
 	switch {
-	case isRate(r.unit):
+	case moreIsBetter(r.unit):
 		return -median(values)
 	case oneIsBest(r.unit):
 		return math.Abs(median(values) - 1)
@@ -155,7 +155,7 @@ func (r row) lead() string {
 	switch {
 	case oneIsBest(r.unit):
 		return ""
-	case isRate(r.unit):
+	case moreIsBetter(r.unit):
 		return describeLead(us, peer)
 	}
 	return describeLead(peer, us)

@@ -11,8 +11,11 @@ const (
 	processorTime = "cpu-µs/op"
 )
 
-// isRate reports whether a unit is a rate. Only of a rate, more is better.
+// isRate reports whether a unit is a rate.
 func isRate(unit string) bool { return strings.HasSuffix(unit, "/s") }
+
+// moreIsBetter reports whether a unit is a rate, or the share of the rate of a link.
+func moreIsBetter(unit string) bool { return isRate(unit) || unit == "%-of-link" }
 
 // oneIsBest reports whether values of a unit should be as close to 1 as possible.
 func oneIsBest(unit string) bool { return strings.HasSuffix(unit, "/ideal") }

@@ -1,0 +1,112 @@
+//go:build linux
+
+package network
+
+import (
+	"context"
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/protobuf/types/known/wrapperspb"
+)
+
+// A caller sends a request from the first host to the second, which responds with 100 bytes.
+type caller func(ctx context.Context, request []byte) error
+
+var callers = []column[caller]{{"parley", startTCP}, {"grpc", startGRPC}}
+
+func (c caller) ready() error { return c.call(context.Background(), smallSize)() }
+
+func (c caller) call(ctx context.Context, size int) operation {
+	request := randomBytes(size)
+	return func() error {
+		ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
+		defer cancel()
+		return c(ctx, request)
+	}
+}
+
+// BenchmarkCalls compares transport/tcp with gRPC, which sends no keep-alive pings by default. After a
+// first call, it makes nine calls of 100 bytes and one of 40 kB, and then idles for 5 s. The times are in
+// round trips. The least is 1 for a small call, and 2 for the large one because of the slow start of TCP.
+// Parley opens another connection for its first large body.
+func BenchmarkCalls(b *testing.B) {
+	table[caller]{2, allLinks, callers, func(c caller, s *site) (figures, error) {
+		const calls = 9
+		var small *outcomes
+		bytes := s.bytesOf(func() { small = inSequence(calls, c.call(b.Context(), smallSize)) })
+		large := inSequence(1, c.call(b.Context(), 40_000))
+		time.Sleep(2 * s.Shape().RoundTrip) // for the last acknowledgements
+		return figures{
+			"small-call":            small.medianIn(s.Shape().RoundTrip),
+			"first-large-call":      large.medianIn(s.Shape().RoundTrip),
+			"bytes/small-call":      bytes / calls,
+			"idle-bytes-per-second": s.idleBytes(5 * time.Second),
+		}, nil
+	}}.run(b)
+}
+
+// BenchmarkBulkCalls makes calls of 100 kB, from enough callers to fill the link twice during a round trip
+// and 20 ms. After 5 s, it measures for 5 s which share of the link the completed requests take, and the
+// median time of small calls beside them. Here the columns run one after the other.
+func BenchmarkBulkCalls(b *testing.B) {
+	for _, c := range callers {
+		table[caller]{2, allLinks, []column[caller]{c}, measureBulk}.run(b)
+	}
+}
+
+func measureBulk(c caller, s *site) (figures, error) {
+	const size, period, smallCalls = 100_000, 5 * time.Second, 20
+	link := s.Shape()
+	ctx, cancel := context.WithCancel(context.Background())
+	l := startLoad(1+int(2*(link.RoundTrip+20*time.Millisecond)/link.TimeToSend(size)), c.call(ctx, size))
+	defer l.stop()
+	defer cancel()
+	time.Sleep(5 * time.Second)
+	small := make(chan *outcomes)
+	go func() { small <- atIntervals(smallCalls, period/smallCalls, c.call(ctx, smallSize)) }()
+	completed := l.successesIn(period)
+	latency := (<-small).medianIn(time.Millisecond)
+	if failures := l.failures.Load(); failures > 0 {
+		return nil, fmt.Errorf("%d calls have failed", failures)
+	}
+	return figures{"%-of-link": s.percentOfLink(completed*size, period), "small-call-ms": latency}, nil
+}
+
+func startTCP(t testing.TB, s *site) caller {
+	response := randomBytes(smallSize)
+	client := s.transport(t, s.Hosts[0])
+	server := s.transport(t, s.Hosts[1])
+	server.Serve("call", func(context.Context, string, []byte) ([]byte, error) { return response, nil })
+	return func(ctx context.Context, request []byte) error {
+		_, err := client.Call(ctx, server.Local(), "call", request)
+		return err
+	}
+}
+
+func startGRPC(t testing.TB, s *site) caller {
+	from, to := s.Hosts[0], s.Hosts[1]
+	response := wrapperspb.Bytes(randomBytes(smallSize))
+	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(s.mutualTLS(t, to))))
+	server.RegisterService(&grpc.ServiceDesc{ServiceName: "Bench", Methods: []grpc.MethodDesc{{
+		MethodName: "Call",
+		Handler: func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
+			return response, decode(new(wrapperspb.BytesValue))
+		},
+	}}}, nil)
+	listener, err := to.Listen(peerAddress(to))
+	require.NoError(t, err)
+	go server.Serve(listener)
+	t.Cleanup(server.Stop)
+	client, err := grpc.NewClient("passthrough:///"+peerAddress(to),
+		grpc.WithContextDialer(from.Dial), grpc.WithTransportCredentials(credentials.NewTLS(s.mutualTLS(t, from))))
+	require.NoError(t, err)
+	t.Cleanup(func() { _ = client.Close() })
+	return func(ctx context.Context, request []byte) error {
+		return client.Invoke(ctx, "/Bench/Call", wrapperspb.Bytes(request), new(wrapperspb.BytesValue))
+	}
+}
