@@ -44,12 +44,12 @@ const (
 func TestMain(m *testing.M) { servers.Main(m) }
 
 // BenchmarkPut lets 64 clients write to Parley and to etcd for 25 s, so that a run includes snapshots.
-// One client would need about a minute for the 100,000 entries after which kv takes a snapshot, so
-// its rows include none.
+// kv takes one every 100,000 entries, and puts several writes into an entry, so its run goes on if it has
+// taken none by then. The short runs of one client include no snapshot.
 func BenchmarkPut(b *testing.B) {
 	benchmark(b, 0, put, []implementation{
-		{name: "parley", start: startParley, takesSnapshots: true},
-		{name: "etcd", start: servers.StartEtcd, takesSnapshots: true},
+		{name: "parley", start: startParley, runMany: runPastSnapshot},
+		{name: "etcd", start: servers.StartEtcd, runMany: runLong},
 		{name: "redis-wait/without=failover", start: servers.StartRedisWithWait, needs: servers.RedisProgram},
 		{name: "redis/without=a confirmed copy", start: servers.StartRedis, needs: servers.RedisProgram},
 		{name: "answer/without=storage", start: servers.StartAnswering},
@@ -76,15 +76,8 @@ type implementation struct {
 	name  string
 	start func(b *testing.B, dir string, count int) servers.Cluster
 	needs string // a program that must be installed, or nothing
-
-	takesSnapshots bool
-}
-
-func (i implementation) runTime(clients int) time.Duration {
-	if i.takesSnapshots && clients == manyClients {
-		return longRunTime
-	}
-	return runTime
+	// runMany, if set, replaces the short run of many clients.
+	runMany func(*testing.B, servers.Cluster, servers.Command) servers.Result
 }
 
 func skipUnlessInstalled(b *testing.B, program string) {
@@ -108,9 +101,10 @@ func benchmark(b *testing.B, firstKeys int, command servers.Command, impls []imp
 					c = impl.start(b, b.TempDir(), size)
 					c.Send(run, firstKeys, put)
 				}
-				c.Run(run, clients, impl.runTime(clients), command).Report(run)
-				if impl.name == "parley" {
-					reportSnapshots(run, c)
+				if clients == manyClients && impl.runMany != nil {
+					impl.runMany(run, c, command).Report(run)
+				} else {
+					c.Run(run, clients, runTime, command).Report(run)
 				}
 			})
 		}
@@ -118,11 +112,22 @@ func benchmark(b *testing.B, firstKeys int, command servers.Command, impls []imp
 	}
 }
 
-// reportSnapshots adds to the output how many snapshots a server of kv has taken.
-func reportSnapshots(b *testing.B, c servers.Cluster) {
-	info, err := servers.Info(c.Connect(b, 0).(redis.Conn))
-	require.NoError(b, err)
-	snapshots, err := strconv.ParseFloat(info["snapshots_taken"], 64)
-	require.NoError(b, err)
-	b.ReportMetric(snapshots, "snapshots")
+func runLong(b *testing.B, c servers.Cluster, command servers.Command) servers.Result {
+	return c.Run(b, manyClients, longRunTime, command)
+}
+
+// runPastSnapshot is like runLong, but goes on until kv has taken a snapshot.
+func runPastSnapshot(b *testing.B, c servers.Cluster, command servers.Command) servers.Result {
+	conn := c.Connect(b, 0).(redis.Conn)
+	snapshots := func() int {
+		info, err := servers.Info(conn)
+		require.NoError(b, err)
+		count, err := strconv.Atoi(info["snapshots_taken"])
+		require.NoError(b, err)
+		return count
+	}
+	before := snapshots()
+	result := c.RunUntil(b, manyClients, longRunTime, command, func() bool { return snapshots() > before })
+	b.ReportMetric(float64(snapshots()-before), "snapshots")
+	return result
 }

@@ -53,6 +53,11 @@ func ReportCosts(b *testing.B, results []Result) {
 // The costs include what the servers do until they are idle again. With -short, a period lasts a tenth
 // of a second, and Run does not wait.
 func (c Cluster) Run(b *testing.B, clients int, period time.Duration, command Command) Result {
+	return c.RunUntil(b, clients, period, command, func() bool { return true })
+}
+
+// RunUntil is like Run, but extends a period by seconds until done returns true, except with -short.
+func (c Cluster) RunUntil(b *testing.B, clients int, period time.Duration, command Command, done func() bool) Result {
 	if testing.Short() {
 		period = 100 * time.Millisecond
 	}
@@ -62,6 +67,10 @@ func (c Cluster) Run(b *testing.B, clients int, period time.Duration, command Co
 	clientBefore := processor.Time(b)
 	for b.Loop() {
 		latencies = append(latencies, send(b, connections, during(period), command)...)
+		for !testing.Short() && !done() {
+			require.Less(b, b.Elapsed(), 10*time.Minute, "the run does not end")
+			latencies = append(latencies, send(b, connections, during(time.Second), command)...)
+		}
 	}
 	clientTime := processor.Time(b) - clientBefore
 	if !testing.Short() {
