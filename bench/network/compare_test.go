@@ -79,7 +79,7 @@ type result struct {
 	err     error
 }
 
-// run reports each cell as a benchmark.
+// run reports each cell as a benchmark. The flag -count of go test repeats only these reports.
 func (t table[S]) run(b *testing.B) {
 	for _, r := range t.measureCells(b) {
 		b.Run(r.name, r.report)

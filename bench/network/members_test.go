@@ -29,7 +29,7 @@ import (
 // place at the same time.
 func BenchmarkMembership(b *testing.B) {
 	runs, _ := strconv.Atoi(os.Getenv("BENCH_RUNS"))
-	links := slices.Repeat([]wan.Shape{near, far, lossy(middle)}, max(1, runs))
+	links := slices.Repeat([]wan.Shape{far, lossy(middle)}, max(1, runs))
 	columns := []column[*members]{{"parley", startGossip}, {"memberlist", startMemberlist}}
 	table[*members]{16, links, columns, func(m *members, s *site) (figures, error) {
 		m.failures.Store(0)

@@ -56,8 +56,8 @@ func BenchmarkSmallCommands(b *testing.B) {
 }
 
 // BenchmarkLargeWrites writes one value of 60 kB a second on the leader, for 20 s. A failure counts as
-// infinitely slow for the median of the round trips.
-// The least bytes are 120k, because two nodes need a copy.
+// infinitely slow for the median of the round trips. The least bytes are 120k, because two nodes need a
+// copy.
 func BenchmarkLargeWrites(b *testing.B) {
 	compareStores(b, allLinks, func(leader, _ client, s *site) figures {
 		const writes = 20
@@ -69,7 +69,8 @@ func BenchmarkLargeWrites(b *testing.B) {
 
 // BenchmarkFullLink lets 16 clients of the leader write values of 60 kB as fast as they can. After 5 s,
 // it measures for 8 s which share of a link the acknowledged values take. The headers of TCP and IP leave
-// 96%. Failures and elections count from the start.
+// 96%, but acknowledgements come in bursts, so a run can show more. Failures and elections count from the
+// start, when TCP is in slow start and Parley opens its connections for large bodies.
 func BenchmarkFullLink(b *testing.B) {
 	compareStores(b, []wan.Shape{narrow(near), narrow(middle), narrow(far)}, func(leader, _ client, s *site) figures {
 		const period = 8 * time.Second
