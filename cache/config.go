@@ -62,8 +62,9 @@ type Config struct {
 	// PeerTimeout is how long a member has to confirm an invalidation, or that it is alive. A Get waits
 	// up to 1.5 times that long for a silent owner. An idle node makes about three calls in that
 	// time to check that its members are alive, and more if messages are lost. A member that fails a check
-	// is not asked until it passes one, so even a short fault makes other nodes load its keys. Choose at
-	// least five round trips, or calls that need a new connection can fail. Default 1 s; 1 ms to 1 hour.
+	// is not asked until it passes one, so even a short fault makes other nodes load its keys. The first
+	// call to a member has 1.5 times as long, because it takes four round trips with a new connection of
+	// transport/tcp. Default 1 s; 1 ms to 1 hour.
 	PeerTimeout time.Duration
 }
 

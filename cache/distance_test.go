@@ -91,6 +91,23 @@ func TestInvalidationDoesNotWaitBehindLargeBodies(t *testing.T) {
 	})
 }
 
+// A new connection takes 1.2 s at a round trip of 300 ms.
+func TestOnlyTheFirstCallHasTimeToConnect(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		w.Join("silent")
+		config := cache.Config{Transport: w.Join("a"), Members: []string{"a", "silent"}}
+		config.Load = func(context.Context, string) ([]byte, error) { return nil, nil }
+		w.Partition([]string{"a"}, []string{"silent"})
+		c := must(cache.Start(config))
+		defer c.Close()
+		for _, limit := range []time.Duration{1500 * time.Millisecond, time.Second} {
+			began := time.Now()
+			require.ErrorIs(w.T(), c.Invalidate(w.T().Context(), "key"), context.DeadlineExceeded)
+			require.InDelta(w.T(), limit, time.Since(began), float64(time.Millisecond))
+		}
+	})
+}
+
 // A returning minority cannot spare the entries of the majority, because it may not know all keys.
 func TestMajorityDropsWhatAFormerMemberOfTheMinorityHasInvalidated(t *testing.T) {
 	sim.Run(t, sim.Config{}, func(w *sim.World) {

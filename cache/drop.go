@@ -115,7 +115,7 @@ func (p *peer) dropOldCopies(ctx context.Context) error {
 func (p *peer) sendKeys(ctx context.Context, kind requestKind, keys keySet) (uptime time.Duration, err error) {
 	for {
 		first, rest := keys.split()
-		ctx, cancel := context.WithTimeout(ctx, p.cache.config.PeerTimeout)
+		ctx, cancel := context.WithTimeout(ctx, p.beginRequest())
 		answer, err := p.call(ctx, request{kind: kind, keys: first})
 		cancel()
 		if err != nil || len(rest.list) == 0 {

@@ -23,6 +23,7 @@ type peer struct {
 	// The other fields are guarded by cache.mu.
 	problem     error // the peer is asked only while this is nil
 	fetches     map[*flight]openFetch
+	connectedBy time.Duration // no request times out before that; 0 until the first call
 	lastLarge   time.Duration // when the latest large value has arrived
 	checks      checks
 	missed      backlog       // the invalidations that the peer may have missed
@@ -79,6 +80,22 @@ func (p *peer) fail(err error) {
 	}
 }
 
+// noteCall leaves the first call time to connect: as much as a Get may wait for a silent owner. It
+// needs cache.mu.
+func (p *peer) noteCall() {
+	if p.connectedBy == 0 {
+		p.connectedBy = p.cache.now() + p.cache.config.PeerTimeout*3/2
+	}
+}
+
+// beginRequest returns how long the peer has to confirm an invalidation or a check.
+func (p *peer) beginRequest() time.Duration {
+	p.cache.mu.Lock()
+	defer p.cache.mu.Unlock()
+	p.noteCall()
+	return max(p.cache.config.PeerTimeout, p.connectedBy-p.cache.now())
+}
+
 // beginFetch reports whether the peer may be asked.
 func (p *peer) beginFetch(fetch *flight, open openFetch) bool {
 	p.cache.mu.Lock()
@@ -86,6 +103,7 @@ func (p *peer) beginFetch(fetch *flight, open openFetch) bool {
 	if isStopped := p.fetches == nil; isStopped || p.problem != nil {
 		return false
 	}
+	p.noteCall()
 	p.fetches[fetch] = open
 	p.cache.stats.Fetches++
 	return true
