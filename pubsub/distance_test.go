@@ -276,6 +276,17 @@ func TestLostResponseIsNoticedWithinTheTimeForItsSize(t *testing.T) {
 	}
 }
 
+func TestReaderResumesSoonAfterAnOutage(t *testing.T) {
+	for _, outage := range []time.Duration{15 * time.Second, 100 * time.Second, 5 * time.Minute} {
+		var endsAt time.Time
+		l := &longLink{roundTrip: 10 * time.Millisecond, mbit: 1000, loses: func(int) bool { return time.Now().Before(endsAt) }}
+		l.run(t, []int{MaxValue}, func(t *testing.T, c *Client) {
+			endsAt = time.Now().Add(outage)
+			require.Less(t, readAll(t, c, 1), outage+pageTimeout+2*time.Second)
+		})
+	}
+}
+
 func TestLeaseInTransitEndsOnTimeIfNoResponseArrives(t *testing.T) {
 	l := &longLink{roundTrip: 10 * time.Millisecond, mbit: 100, loses: func(int) bool { return true }}
 	l.run(t, []int{500_000}, func(t *testing.T, c *Client) {
