@@ -40,19 +40,27 @@ func TestPubsubBacklog(t *testing.T) {
 				s.cost(name+"_ms", ms(time.Since(began)))
 			}
 			measure("read", func(ctx context.Context, client *pubsub.Client) {
-				for range client.Read(ctx, queueTopic, pubsub.Oldest) {
+				missing := len(records)
+				for _, err := range client.Read(ctx, queueTopic, pubsub.Oldest) {
+					if err == nil {
+						missing--
+					}
 				}
+				s.cost("not_read", float64(missing))
 			})
 			measure("consume", func(ctx context.Context, client *pubsub.Client) {
 				ctx, cancel := context.WithCancel(ctx)
 				defer cancel()
 				var handled atomic.Int64
+				isHandled := make([]atomic.Bool, len(records)+1) // by offset
 				handle := func(ctx context.Context, m pubsub.Message) error {
 					if !rest(ctx, work*time.Duration(1+m.Offset*7%10)/10) {
 						s.cost("interrupted_or_not_handled", 1)
 						return ctx.Err()
 					}
-					if handled.Add(1) == int64(len(records)) {
+					if isHandled[m.Offset].Swap(true) {
+						s.cost("handled_again", 1)
+					} else if handled.Add(1) == int64(len(records)) {
 						cancel()
 					}
 					return nil
@@ -62,7 +70,10 @@ func TestPubsubBacklog(t *testing.T) {
 					running.Go(func() { client.Consume(ctx, queueTopic, group, handle) })
 				}
 				running.Wait()
-				s.cost("interrupted_or_not_handled", max(0, float64(len(records))-float64(handled.Load())))
+				missing := float64(len(records)) - float64(handled.Load())
+				s.cost("not_handled", missing)
+				// Interruptions alone would favour a release that starts no handler.
+				s.cost("interrupted_or_not_handled", missing)
 			})
 		})
 	})
