@@ -49,6 +49,17 @@ func TestPrimaryThatOnlyAnswersIsReplaced(t *testing.T) {
 	}
 }
 
+// The member c gives up on the primary, and without it the view has no quorum.
+func TestViewWithoutAQuorumGetsNoGrace(t *testing.T) {
+	simulate(t, setup{}, func(c *cluster) {
+		c.propose(1, "x")
+		c.crash("d")
+		c.Cut("a", "c")
+		time.AfterFunc(1200*time.Millisecond, c.Heal)
+		c.Less(c.secondsFor(bulkCommand), 2.5)
+	})
+}
+
 func TestBulkRequestIsForwardedOnlyToAMemberThatLacksIt(t *testing.T) {
 	var toOthers atomic.Int32
 	backup := tap{call: func(_ context.Context, to string, request []byte) error {

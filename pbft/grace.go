@@ -45,14 +45,14 @@ func (g *grace) most(c *Config, roundTrip time.Duration) time.Duration {
 	return min(2*roundTrip, c.bulkUnit())
 }
 
-// updateGrace extends the time-out of the core. After each half time-out of waiting, it inquires of
+// updateGrace extends the time-out of the core. While requests wait, it inquires of
 // the peers if their answers can make a difference.
 func (n *Node) updateGrace() {
 	g := &n.grace
 	g.observe(&n.pool)
 	tick := n.config.Timeout / ticksPerTimeout
 	extra := g.most(&n.config, n.quorumRoundTrip())
-	if g.waited%(ticksPerTimeout/2) == 0 {
+	if g.waited%n.inquiryInterval() == 0 {
 		offers := n.requestsToOffer()
 		if extra >= tick || len(offers) > 0 {
 			n.inquireOfAll(offers)
@@ -65,6 +65,15 @@ func (n *Node) updateGrace() {
 	n.core.SetGrace(g.ticks)
 }
 
+// inquiryInterval returns half a time-out in ticks, and more while the node reaches no quorum.
+func (n *Node) inquiryInterval() int {
+	const long = 2 * ticksPerTimeout
+	if n.grace.waited > long && !n.isQuorumWith(n.hasAnswered) {
+		return long
+	}
+	return ticksPerTimeout / 2
+}
+
 // quorumRoundTrip leaves out the f longest round trips, so that liars cannot lengthen it.
 func (n *Node) quorumRoundTrip() time.Duration {
 	trips := make([]time.Duration, 0, core.MaxMembers)
@@ -75,15 +84,22 @@ func (n *Node) quorumRoundTrip() time.Duration {
 	return trips[len(trips)-n.signer.witnesses()]
 }
 
-// primaryAndQuorumVote goes by the answers of the last time-out.
+// hasAnswered reports whether a peer has said in the last time-out that it votes.
+func (n *Node) hasAnswered(p *peer) bool { return n.ticks < p.votesUntil }
+
 func (n *Node) primaryAndQuorumVote() bool {
-	voters := 1
+	votes := func(p *peer) bool { return n.hasAnswered(p) && !n.core.HasLeftView(p.member) }
+	primary := n.core.Primary()
+	return (primary == n.self || votes(n.peerAt(primary))) && n.isQuorumWith(votes)
+}
+
+// isQuorumWith reports whether the node and the matching peers are a quorum.
+func (n *Node) isQuorumWith(matches func(*peer) bool) bool {
+	count := 1
 	for _, p := range n.peers {
-		if n.ticks < p.votesUntil {
-			voters++
-		} else if p.member == n.core.Primary() {
-			return false
+		if matches(p) {
+			count++
 		}
 	}
-	return voters >= core.Quorum(len(n.signer.names))
+	return count >= core.Quorum(len(n.signer.names))
 }

@@ -68,8 +68,8 @@ type answeredInquiry struct {
 }
 
 // callPeer sends an encoded peerCall, and learns whether the peer knows that version.
-func (n *Node) callPeer(p *peer, call []byte, timeout time.Duration) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(n.ctx, timeout)
+func (n *Node) callPeer(ctx context.Context, p *peer, call []byte, timeout time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	response, err := n.config.Transport.Call(ctx, p.name, n.signer.peerService, call)
 	switch {
@@ -90,22 +90,27 @@ func (p *peer) takesPeerCalls() bool { return p.version.Load() == peerCallVersio
 func (n *Node) exchangeVersions(p *peer) {
 	if p.version.Load() == 0 {
 		call := encodePeerCall(inquiryCall, encode(new(inquiry).code))
-		n.running.Go(func() { _, _ = n.callPeer(p, call, n.longestFetch()) }) // repeated after the next fetch
+		n.running.Go(func() { _, _ = n.callPeer(n.ctx, p, call, n.longestFetch()) }) // repeated after the next fetch
 	}
 }
 
 func (n *Node) inquireOfAll(offers []request) {
 	q := inquiry{n.core.Last().Number, offers}
 	call := encodePeerCall(inquiryCall, encode(q.code))
+	oldest := n.grace.oldest
 	for _, p := range n.peers {
 		if p.takesPeerCalls() {
-			n.running.Go(func() { n.inquire(p, call, offers) })
+			ctx, cancel := n.calls.add(n.ctx, func() bool { return n.grace.oldest != oldest })
+			n.running.Go(func() {
+				defer cancel()
+				n.inquire(ctx, p, call, offers)
+			})
 		}
 	}
 }
 
-func (n *Node) inquire(p *peer, call []byte, offers []request) {
-	response, err := n.callPeer(p, call, n.longestFetch())
+func (n *Node) inquire(ctx context.Context, p *peer, call []byte, offers []request) {
+	response, err := n.callPeer(ctx, p, call, n.longestFetch())
 	if err != nil {
 		return // the fetches report a silent peer
 	}

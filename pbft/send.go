@@ -96,10 +96,12 @@ func (n *Node) startBulkCall(p *peer, o *outgoing) {
 	call := o.call
 	d := delivery{p.member, o.statement}
 	p.sending.Add(int64(len(call)))
+	ctx, cancel := n.calls.add(n.ctx, func() bool { return !n.mayNeed(p, d.statement) })
 	n.running.Go(func() {
-		_, err := n.callPeer(p, call, max(bulkCallTimeout, n.longestFetch()))
+		defer cancel()
+		_, err := n.callPeer(ctx, p, call, max(bulkCallTimeout, n.longestFetch()))
 		p.sending.Add(-int64(len(call)))
-		if err == nil {
+		if err == nil || ctx.Err() != nil {
 			return
 		}
 		select {
@@ -107,6 +109,14 @@ func (n *Node) startBulkCall(p *peer, o *outgoing) {
 		case <-n.ctx.Done():
 		}
 	})
+}
+
+// mayNeed returns false once a request is decided, or the peer has decided the batch of a message.
+func (n *Node) mayNeed(p *peer, s core.Statement) bool {
+	if s.Kind == core.Request {
+		return n.pool.waiting(&request{id: s.Digest}) != nil
+	}
+	return p.nextBatch.Load() <= s.Number
 }
 
 // forgetAttempts lets the next repetition send the message.

@@ -29,6 +29,12 @@ func (c *Core) Tick() {
 // SetGrace adds ticks to the time-out of each view, until the next call.
 func (c *Core) SetGrace(ticks int) { c.grace = ticks }
 
+// HasLeftView reports whether a member has asked for a later view than that of this node.
+func (c *Core) HasLeftView(member int) bool {
+	m := c.latest[ViewChange][member]
+	return m != nil && m.View > c.view
+}
+
 func (c *Core) watchOldest() {
 	if oldest := c.host.Oldest(); oldest != c.oldest {
 		c.oldest, c.age = oldest, 0
