@@ -19,9 +19,21 @@ const stallAfter = 30 * time.Second
 // The client is silent about errors that it retries, open transactions, and offsets without
 // records, so the member asks the leader itself. The argument has the position of each partition.
 func (m *member) explainStalls(ctx context.Context, positions map[int32]int64) error {
+	if len(positions) == 0 {
+		return nil
+	}
 	began := time.Now()
+	described, _, err := m.describeTopic(ctx, m.topic)
+	if err != nil {
+		return fmt.Errorf("cannot read topic %s: %w", m.topic, err)
+	}
+	hasUsedQuota := false // the records of fetchOnce are discarded, but count against a quota
 	for id, position := range positions {
-		f, next, err := m.fetchOnce(ctx, id, position)
+		if isSlowed, err := m.throttler.explainStall(id); hasUsedQuota && isSlowed && err == nil {
+			continue
+		}
+		f, next, err := m.fetchOnce(ctx, described, id, position)
+		hasUsedQuota = hasUsedQuota || len(f.Records) > 0
 		if err == nil && len(f.Records) == 0 {
 			m.window.noteGap(id, position, next)
 		}
@@ -44,11 +56,7 @@ func (m *member) explainStalls(ctx context.Context, positions map[int32]int64) e
 }
 
 // fetchOnce reads a few batches from the leader of a partition, and returns the offset after them.
-func (m *member) fetchOnce(ctx context.Context, id int32, offset int64) (_ kgo.FetchPartition, next int64, _ error) {
-	described, _, err := m.describeTopic(ctx, m.topic)
-	if err != nil {
-		return kgo.FetchPartition{}, 0, err
-	}
+func (m *member) fetchOnce(ctx context.Context, described kmsg.MetadataResponseTopic, id int32, offset int64) (_ kgo.FetchPartition, next int64, _ error) {
 	i := slices.IndexFunc(described.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.Partition == id && p.Leader >= 0 })
 	if i < 0 {
 		return kgo.FetchPartition{}, 0, kerr.LeaderNotAvailable

@@ -219,3 +219,33 @@ func TestTheQuotaOfAFollowerOnlySlowsTheReading(t *testing.T) {
 		require.Contains(t, p.logged(), "a quota slows the consumer")
 	})
 }
+
+// The quota lets 20 records pass in 10 s, so most partitions wait for longer than stallAfter.
+func TestTheSearchForStallsCostsLittleOfAQuota(t *testing.T) {
+	const partitions, rounds = 200, 8
+	inCluster(t, partitions, func(t *testing.T, c *cluster) {
+		records := numbered(0, partitions, partitions)
+		for id, r := range records {
+			r.Partition = int32(id)
+		}
+		require.NoError(t, c.client(kgo.RecordPartitioner(kgo.ManualPartitioner())).ProduceSync(t.Context(), records...).FirstErr())
+		c.fetchDelay.Store(int64(250 * time.Millisecond))
+		var fetches, batches, descriptions atomic.Int64
+		quota := c.withQuota(func(_ string, response kmsg.Response) {
+			switch r := response.(type) {
+			case *kmsg.MetadataResponse:
+				descriptions.Add(1)
+			case *kmsg.FetchResponse:
+				if fetches.Add(1)%15 == 0 {
+					r.ThrottleMillis, r.Topics = 3250, nil
+				} else {
+					batches.Add(1)
+				}
+			}
+		})
+		p := c.start(pubsub.Group{}, nil, quota, kgo.DisableFetchSessions(), kgo.FetchMaxBytes(1))
+		time.Sleep(rounds * logEndInterval)
+		require.LessOrEqual(t, int(batches.Load())-len(p.numbers()), rounds, "discarded batches")
+		require.Less(t, int(descriptions.Load()), 10*rounds)
+	}, kfake.Ports(19092))
+}
