@@ -3,6 +3,7 @@ package diagnose
 import (
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/parley-go/parley/internal/adminapi"
 	"github.com/parley-go/parley/pubsub"
@@ -29,8 +30,22 @@ func Consumer(topic, group string, s pubsub.Status, held error) []Problem {
 	if held == nil {
 		return Group(topic, group, s, nil)
 	}
-	stopped := Problem{Kind: QueueStopped, Text: fmt.Sprintf("a consumer in group %s of %s is held up", group, topic), Details: held.Error()}
-	return append([]Problem{stopped}, Group(topic, group, pubsub.Status{DeadLetters: s.DeadLetters}, nil)...)
+	problem := Problem{Kind: QueueStopped, Text: fmt.Sprintf("a consumer in group %s of %s is held up", group, topic), Details: held.Error()}
+	if !stopsConsumer(held) {
+		problem.Kind = QueueBehind
+	}
+	return append([]Problem{problem}, Group(topic, group, pubsub.Status{DeadLetters: s.DeadLetters}, nil)...)
+}
+
+// stopsConsumer reports false if each of the errors joined in held says that it only delays the consumer.
+func stopsConsumer(held error) bool {
+	switch held := held.(type) {
+	case interface{ Unwrap() []error }:
+		return slices.ContainsFunc(held.Unwrap(), stopsConsumer)
+	case interface{ OnlyDelays() bool }:
+		return !held.OnlyDelays()
+	}
+	return true
 }
 
 // Group returns the problems of a group of consumers. s and err are the results of Broker.Status.

@@ -168,7 +168,7 @@ groups:
           severity: critical
         annotations:
           summary: "Group {{ $labels.group }} of {{ $labels.topic }} has stopped at the limit of dead letters, or its consumer of Kafka is held up."
-          runbook_url: https://github.com/parley-go/parley/blob/main/docs/queues.md#dead-letters
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-queue-is-behind
 
       - alert: ParleyQueueBehind
         expr: max without (source, severity) (parley_problem{kind=~"queue_behind|dead_letters"})
@@ -177,7 +177,7 @@ groups:
           severity: warning
         annotations:
           summary: "Group {{ $labels.group }} of {{ $labels.topic }} does not keep up, or has dead letters."
-          runbook_url: https://github.com/parley-go/parley/blob/main/docs/queues.md#when-a-group-is-behind
+          runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#a-queue-is-behind
 
       - alert: ParleyNoBackends
         expr: max without (source, severity, group) (parley_problem{kind="no_backends"})

@@ -78,6 +78,21 @@ func TestAConsumerThatIsHeldUpShowsItsLagAndAProblem(t *testing.T) {
 	require.Contains(t, text(t, c), `parley_problem{group="billing",kind="queue_stopped",name="shop"`)
 }
 
+type delayError struct{ error }
+
+func (delayError) OnlyDelays() bool { return true }
+
+func TestAConsumerThatIsOnlyDelayedHasAWarning(t *testing.T) {
+	delay := delayError{errors.New("a transaction is open")}
+	c, monitor := metrics.New(), &fixedMonitor{topic: "orders", held: errors.Join(delay)}
+	require.NoError(t, c.Add("shop", monitor))
+	require.Contains(t, text(t, c), `kind="queue_behind",name="shop",severity="warning"`)
+	require.NotContains(t, text(t, c), "queue_stopped")
+
+	monitor.held = errors.Join(delay, errors.New("no handler is free"))
+	require.Contains(t, text(t, c), "queue_stopped")
+}
+
 func TestBrokerThatHangsDoesNotStopTheScrape(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := metrics.New()

@@ -15,11 +15,26 @@ import (
 // stallAfter is how long a partition may wait for Kafka without an error before it is a problem.
 const stallAfter = 30 * time.Second
 
+// longestTransaction is the default of transaction.max.timeout.ms. A longer one counts as hanging.
+const longestTransaction = 15 * time.Minute
+
+// A stall is the wait of a partition that is behind its end, and gets no records.
+type stall struct {
+	position int64
+	since    time.Time
+}
+
+// A delayError is a problem that is expected to end by itself.
+type delayError struct{ error }
+
+// OnlyDelays makes package metrics/prometheus report a warning.
+func (delayError) OnlyDelays() bool { return true }
+
 // explainStalls returns why one of some partitions gets no records although it is behind its end.
 // The client is silent about errors that it retries, open transactions, and offsets without
-// records, so the member asks the leader itself. The argument has the position of each partition.
-func (m *member) explainStalls(ctx context.Context, positions map[int32]int64) error {
-	if len(positions) == 0 {
+// records, so the member asks the leader itself. Any other error takes precedence over a delayError.
+func (m *member) explainStalls(ctx context.Context, stalls map[int32]stall) error {
+	if len(stalls) == 0 {
 		return nil
 	}
 	began := time.Now()
@@ -27,15 +42,16 @@ func (m *member) explainStalls(ctx context.Context, positions map[int32]int64) e
 	if err != nil {
 		return fmt.Errorf("cannot read topic %s: %w", m.topic, err)
 	}
+	var delay error
 	hasUsedQuota := false // the records of fetchOnce are discarded, but count against a quota
-	for id, position := range positions {
+	for id, s := range stalls {
 		if isSlowed, err := m.throttler.explainStall(id); hasUsedQuota && isSlowed && err == nil {
 			continue
 		}
-		f, next, err := m.fetchOnce(ctx, described, id, position)
+		f, next, err := m.fetchOnce(ctx, described, id, s.position)
 		hasUsedQuota = hasUsedQuota || len(f.Records) > 0
 		if err == nil && len(f.Records) == 0 {
-			m.window.noteGap(id, position, next)
+			m.window.noteGap(id, s.position, next)
 		}
 		isSlowed, quotaErr := m.throttler.explainStall(id)
 		if errors.Is(err, errThrottled) || isSlowed && len(f.Records) > 0 {
@@ -47,12 +63,17 @@ func (m *member) explainStalls(ctx context.Context, positions map[int32]int64) e
 		case len(f.Records) > 0:
 			return fmt.Errorf("cannot read partition %d of topic %s: its leader has records, but none has arrived for %v", id, m.topic, stallAfter)
 		case f.LastStableOffset < f.HighWatermark:
-			return fmt.Errorf("partition %d of topic %s waits for an open transaction at offset %d", id, m.topic, f.LastStableOffset)
-		case time.Since(began) > requestTimeout: // the others have their turn in the next round
-			return nil
+			err := fmt.Errorf("partition %d of topic %s waits for an open transaction at offset %d", id, m.topic, f.LastStableOffset)
+			if time.Since(s.since) > longestTransaction {
+				return err
+			}
+			delay = delayError{err}
+		}
+		if time.Since(began) > requestTimeout { // the others have their turn in the next round
+			break
 		}
 	}
-	return nil
+	return delay
 }
 
 // fetchOnce reads a few batches from the leader of a partition, and returns the offset after them.

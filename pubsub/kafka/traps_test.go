@@ -330,6 +330,27 @@ func TestRecordsBehindAnOpenTransactionCountAsWaiting(t *testing.T) {
 	}
 }
 
+func TestAnOpenTransactionOnlyDelaysUntilItHangs(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
+		producer := c.client(kgo.TransactionalID("shop"), kgo.TransactionTimeout(time.Hour), kgo.RecordPartitioner(kgo.ManualPartitioner()))
+		require.NoError(t, producer.BeginTransaction())
+		p := c.start(pubsub.Group{}, nil)
+		var delay interface{ OnlyDelays() bool }
+		for id := range int32(2) {
+			require.NoError(t, producer.ProduceSync(t.Context(), &kgo.Record{Partition: id}).FirstErr())
+			time.Sleep(longestTransaction / 2)
+			require.ErrorAs(t, p.Err(), &delay)
+			require.True(t, delay.OnlyDelays())
+		}
+		time.Sleep(2 * logEndInterval)
+		for range 10 { // the shorter wait of partition 1 never hides it
+			time.Sleep(logEndInterval)
+			require.ErrorContains(t, p.Err(), "partition 0 of topic orders waits for an open transaction")
+			require.NotErrorAs(t, p.Err(), &delay)
+		}
+	}, kfake.Ports(19092), kfake.BrokerConfigs(map[string]string{"transaction.max.timeout.ms": "3600000"}))
+}
+
 func TestANewPartitionIsReadFromItsStart(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		p := c.start(pubsub.Group{}, nil, kgo.MetadataMaxAge(time.Minute))

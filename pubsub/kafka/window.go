@@ -162,11 +162,11 @@ func (w *window) add(id int32, records []*record, logStart, logEnd int64) (dropp
 }
 
 // setBounds takes the bounds of some partitions, which may be older than those of the latest fetch.
-// It returns the positions of those that have been behind their ends for stallAfter without a record.
-func (w *window) setBounds(starts, ends map[int32]int64) (stalled map[int32]int64) {
+// It returns those that have been behind their ends for stallAfter without a record.
+func (w *window) setBounds(starts, ends map[int32]int64) (stalled map[int32]stall) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	stalled = map[int32]int64{}
+	stalled = map[int32]stall{}
 	for _, p := range w.order {
 		start, ok := starts[p.id]
 		if ok {
@@ -184,7 +184,7 @@ func (w *window) setBounds(starts, ends map[int32]int64) (stalled map[int32]int6
 		case start >= ends[p.id]: // retention has deleted all records
 			p.noteGap(start)
 		default:
-			stalled[p.id] = max(p.unread(), start)
+			stalled[p.id] = stall{position: max(p.unread(), start), since: p.behindSince}
 		}
 	}
 	return stalled
