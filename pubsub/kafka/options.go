@@ -24,7 +24,8 @@ const (
 
 // MemoryBudget returns an option for Consume that sets how many bytes of records its partitions
 // share: at least 1 MiB, or 0 for the default of 96 MiB. Raise it if partitions stop at their
-// shares, or if the records of all running handlers do not fit.
+// shares, or if the records of all running handlers do not fit. One partition gets about half of
+// the budget at most, and stops at 32 MiB with any budget.
 //
 // The budget is no hard limit. Slow and failing keys can double it, and each partition can fetch
 // a whole batch beyond it. docs/kafka.md has the formula.
