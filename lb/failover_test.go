@@ -223,14 +223,15 @@ func TestLastDialRespectsAPolicyFuncThatExcludesBackends(t *testing.T) {
 }
 
 // The limit of b0 allows a request after a second, and b1 refuses some connections.
-func TestOnlyTheLastAttemptWaitsForALimitBesideAFailedDial(t *testing.T) {
+func TestRetryWaitsForALimitOnlyOnceTheUnreachableBackendIsEjected(t *testing.T) {
 	for name, tt := range map[string]struct {
-		failedDials    int
-		timeout, takes time.Duration
+		failedDials, ejectAfter int
+		timeout, takes          time.Duration
 	}{
-		"backend returns":          {1, time.Minute, 0},
-		"backend stays down":       {9, time.Minute, time.Second},
-		"wait beyond the deadline": {2, time.Second / 2, 0},
+		"backend returns":          {1, 5, time.Minute, 0},
+		"backend returns late":     {2, 5, time.Minute, 0},
+		"backend stays down":       {9, 1, time.Minute, time.Second},
+		"wait beyond the deadline": {2, 5, time.Second / 2, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			start := time.Now()
@@ -246,7 +247,8 @@ func TestOnlyTheLastAttemptWaitsForALimitBesideAFailedDial(t *testing.T) {
 			})
 			ctx, cancel := context.WithTimeout(t.Context(), tt.timeout)
 			defer cancel()
-			next := lb.RoundTripper(newBalancer(t, lb.Config{}, backends(2)...), network)
+			config := lb.Config{Ejection: lb.EjectionConfig{Consecutive: tt.ejectAfter}}
+			next := lb.RoundTripper(newBalancer(t, config, backends(2)...), network)
 			require.NoError(t, sendPost(ctx, retry.RoundTripper(retry.Policy{Backoff: retry.Constant(0)}, next)), name)
 			require.Equal(t, tt.takes, time.Since(start), name)
 		})
