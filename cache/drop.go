@@ -3,11 +3,19 @@ package cache
 import (
 	"context"
 	"time"
+
+	"github.com/parley-go/parley/internal/service"
 )
+
+// lateDelivery keeps an invalidation queued after its timeout, so that a slow peer drops the keys
+// without waiting for a check to succeed.
+type lateDelivery struct{}
+
+func (lateDelivery) MustDeliver() bool { return true }
 
 // invalidate sends the peer one round of an invalidation that began at the given time.
 func (p *peer) invalidate(ctx context.Context, kind requestKind, keys keySet, began time.Duration) error {
-	err := p.dropWithMissed(ctx, kind, keys)
+	err := p.dropWithMissed(service.WithDelivery(ctx, lateDelivery{}), kind, keys)
 	if err != nil {
 		p.cache.mu.Lock()
 		defer p.cache.mu.Unlock()
