@@ -133,6 +133,21 @@ func TestStuckLeaderIsReportedAndReplaced(t *testing.T) {
 	})
 }
 
+func TestVoterThatOnlyConfirmsLetsNoOtherStop(t *testing.T) {
+	runCongested(t, 1, raft.Config{}, func(t *testing.T, a, _, c *congestedHost) {
+		canStop := func(name string) error { return must(a.nodes[0].Health(t.Context())).CanStop(name) }
+		c.setCongested(true)
+		time.Sleep(1300 * time.Millisecond)
+		require.NoError(t, canStop("b"))
+		time.Sleep(800 * time.Millisecond)
+		require.ErrorIs(t, canStop("b"), raft.ErrUnsafe)
+		require.NoError(t, canStop("c"))
+		c.setCongested(false)
+		time.Sleep(100 * time.Millisecond)
+		require.NoError(t, canStop("b"))
+	})
+}
+
 func TestLeaderThatFollowersCannotDialStepsDown(t *testing.T) {
 	runCongested(t, 1, raft.Config{}, func(t *testing.T, a, b, c *congestedHost) {
 		b.cannotDial.Store(true)

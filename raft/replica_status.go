@@ -53,6 +53,12 @@ func (r *replica) isActive(now time.Duration, p core.PeerStatus) bool {
 	return now-max(p.LastReply, p.LastConfirmation) <= r.config.Election
 }
 
+// isUnheard reports whether the group cannot rely on the replies of a peer. Confirmations commit
+// nothing, so they excuse missing replies for only one further election timeout.
+func (r *replica) isUnheard(now time.Duration, p core.PeerStatus) bool {
+	return !r.isActive(now, p) || now-p.LastReply > 2*r.config.Election
+}
+
 // leaderSilence returns Status.LastContact. The caller holds mu.
 func (r *replica) leaderSilence(now time.Duration) time.Duration {
 	switch {
@@ -109,7 +115,7 @@ func (r *replica) reportProgress() peer.Report {
 			break
 		}
 		report.Peers = append(report.Peers, peer.Contact{Node: p.ID, Silence: now - p.LastReply})
-		if !r.isActive(now, p) {
+		if r.isUnheard(now, p) {
 			report.Unheard = append(report.Unheard, p.ID)
 		}
 	}
