@@ -139,6 +139,7 @@ type Core struct {
 	ownVoteDurable     bool   // of a candidate
 	votesWithoutLeader int    // that this node has cast since it last knew a leader
 	yieldedTerm        uint64 // see yieldTo
+	lastFollowed       string // the last leader that this node has followed
 	noLeader           noLeaderReport
 	leaderState        leaderState
 
@@ -415,6 +416,7 @@ func (c *Core) setLeader(name string, group uint64) {
 	c.ackPending, c.ackRound = false, 0 // the rounds of another leader mean nothing to this one
 	c.OfferedSnapshot = SnapshotInfo{}
 	c.votesWithoutLeader, c.yieldedTerm = 0, 0
+	c.lastFollowed = name
 	c.electionTimeout = c.electionTimeoutFor(name, group)
 }
 

@@ -144,7 +144,8 @@ func (c *Core) handleVoteRequest(m *Message) {
 func (c *Core) yieldTo(m *Message) {
 	sameLog := m.Index == c.log.last() && m.LogTerm == c.log.lastTerm()
 	equals := c.role == PreCandidate && sameLog
-	maySplit := equals || c.votesWithoutLeader > 0
+	mayBeDeaf := m.From == c.lastFollowed // a leader steps down if it gets no replies
+	maySplit := equals && !mayBeDeaf || c.votesWithoutLeader > 0
 	if !maySplit || c.yieldedTerm >= m.Term || equals && c.config.ID < m.From {
 		return
 	}

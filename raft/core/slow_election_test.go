@@ -31,3 +31,13 @@ func TestEqualPreCandidateYieldsWheneverItsLeaderIsSilent(t *testing.T) {
 		require.Equal(t, Follower, s.Role())
 	}
 }
+
+func TestPreCandidateDoesNotYieldToTheLeaderThatItHasLost(t *testing.T) {
+	config := testConfig
+	config.ID = "c"
+	s := startTestNode(t, config, State{Hard: HardState{Term: 5}, Entries: logOf(abc, 1, 2)})
+	s.receive(Message{Kind: MsgHeartbeat, From: "a", Term: 5})
+	s.become(PreCandidate)
+	s.receive(Message{Kind: MsgPreVote, From: "a", Term: 6, Index: 2, LogTerm: 2})
+	require.Equal(t, PreCandidate, s.Role())
+}
