@@ -32,8 +32,9 @@ import (
 // opts configure the client. Consume refuses those that choose what to consume, how to be a member
 // of the group, or how to produce unsafely. It always reads with kgo.ReadCommitted, and replaces
 // kgo.WithContext, kgo.SessionTimeout, kgo.HeartbeatInterval and kgo.RebalanceTimeout. It fetches
-// less than kgo.FetchMaxBytes allows if its [MemoryBudget] requires that. kgo.FetchMaxWait is 50 ms by
-// default and at most 500 ms. Consume ignores kgo.ConsumePreferringLagFn, because a backlog would
+// less than kgo.FetchMaxBytes allows if its [MemoryBudget] requires that. kgo.FetchMaxWait is at most
+// 500 ms. That is also its default, or 50 ms if all brokers confirm Kafka 3.9 or later at the start.
+// Consume ignores kgo.ConsumePreferringLagFn, because a backlog would
 // then fill each response, and the records of the other partitions would wait for its end.
 func Consume(ctx context.Context, topic string, group pubsub.Group, handle pubsub.Handler, opts ...kgo.Opt) error {
 	s, err := newSettings(topic, group, handle, opts)
@@ -42,6 +43,11 @@ func Consume(ctx context.Context, topic string, group pubsub.Group, handle pubsu
 	}
 	for ctx.Err() == nil {
 		err := runMember(ctx, s)
+		if errors.Is(err, errNeedsLongWait) {
+			s.fetchWait = maxFetchWait
+			s.Logger.InfoContext(ctx, "kafka: using the long wait for fetches", "wait", s.fetchWait, "reason", err)
+			continue
+		}
 		if !errors.Is(err, errExpelled) && !errors.Is(err, errNewLetterTopic) && !errors.Is(err, errStartFound) {
 			return err
 		}
@@ -61,7 +67,7 @@ type settings struct {
 	topic     string
 	handle    pubsub.Handler
 	opts      []kgo.Opt
-	fetchWait time.Duration // what opts say
+	fetchWait time.Duration // what opts say or the brokers need, or 0
 	budget    int           // in bytes
 }
 

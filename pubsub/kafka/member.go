@@ -73,6 +73,9 @@ func runMember(ctx context.Context, s settings) error {
 	var loops sync.WaitGroup
 	err = m.awaitTopics()
 	if err == nil {
+		err = m.checkFetchWait()
+	}
+	if err == nil {
 		limitFetches := m.fetchLimiter()
 		limitFetches()
 		m.client.AddConsumeTopics(m.topic) // joins the group

@@ -15,13 +15,6 @@ import (
 	"github.com/parley-go/parley/pubsub"
 )
 
-// The default and the limit of kgo.FetchMaxWait. Kafka holds a fetch of quiet partitions that long,
-// and a resumed partition waits for it. The client can neither end that fetch nor change the wait.
-const (
-	defaultFetchWait = 50 * time.Millisecond
-	maxFetchWait     = 500 * time.Millisecond
-)
-
 // MemoryBudget returns an option for Consume that sets how many bytes of records its partitions
 // share: at least 1 MiB, or 0 for the default of 96 MiB. Raise it if partitions stop at their
 // shares, or if the records of all running handlers do not fit. One partition gets about half of
@@ -66,13 +59,14 @@ var refusedOptions = []struct {
 	{[]string{"TransactionalID", "ManualFlushing", "DefaultProduceTopicAlways", "RequiredAcks"}, "dead letters could be lost"},
 }
 
-// checkOptions returns the kgo.FetchMaxWait, or an ErrInvalid for the refusedOptions. Options are
+// checkOptions returns the kgo.FetchMaxWait or 0, or an ErrInvalid for the refusedOptions. Options are
 // opaque, so it compares two clients that cannot connect: one with the options, and one without.
 func checkOptions(opts []kgo.Opt) (fetchWait time.Duration, _ error) {
 	if slices.Contains(opts, nil) {
 		return 0, fmt.Errorf("%w: an option is nil", pubsub.ErrInvalid)
 	}
-	offline := []kgo.Opt{kgo.Dialer(refuseDial), kgo.FetchMaxWait(defaultFetchWait)}
+	const unset = (math.MaxInt32 - 1) * time.Millisecond // a caller may well choose the client's default
+	offline := []kgo.Opt{kgo.Dialer(refuseDial), kgo.FetchMaxWait(unset)}
 	plain, err := kgo.NewClient(offline...)
 	if err != nil {
 		return 0, err
@@ -98,6 +92,9 @@ func checkOptions(opts []kgo.Opt) (fetchWait time.Duration, _ error) {
 		}
 	}
 	fetchWait, _ = given.OptValue(kgo.FetchMaxWait).(time.Duration)
+	if fetchWait == unset {
+		fetchWait = 0
+	}
 	return fetchWait, errors.Join(errs...)
 }
 
@@ -117,7 +114,7 @@ func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
 		kgo.SessionTimeout(m.session()),
 		kgo.HeartbeatInterval(time.Second),
 		kgo.RebalanceTimeout(m.session() + min(m.Grace, 24*time.Hour) + time.Minute),
-		kgo.FetchMaxWait(min(m.fetchWait, maxFetchWait)),
+		kgo.FetchMaxWait(min(cmp.Or(m.fetchWait, shortFetchWait), maxFetchWait)),
 		kgo.ConsumePreferringLagFn(nil),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.KeepControlRecords(), // a commit must pass the marker at the end of a transaction

@@ -1,0 +1,89 @@
+package kafka
+
+import (
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+
+	"github.com/parley-go/parley/pubsub"
+)
+
+// fetchWaitWith consumes some records, and returns the wait of the latest fetch.
+func (c *cluster) fetchWaitWith(opts ...kgo.Opt) time.Duration {
+	var millis atomic.Int32
+	c.ControlKey(int16(kmsg.Fetch), func(request kmsg.Request) (kmsg.Response, error, bool) {
+		c.KeepControl()
+		millis.Store(request.(*kmsg.FetchRequest).MaxWaitMillis)
+		return nil, nil, false
+	})
+	c.produce(numbered(0, 3, 1)...)
+	p := c.startWithDefaults(pubsub.Group{}, nil, opts...)
+	settle()
+	require.Equal(c.t, numbers(0, 3), p.numbers())
+	require.NoError(c.t, p.Err())
+	return time.Duration(millis.Load()) * time.Millisecond
+}
+
+func TestTheDefaultFetchWaitIsShortOnlyOnNewBrokers(t *testing.T) {
+	if *oldRequests {
+		t.Skip("the test chooses the versions")
+	}
+	for name, test := range map[string]struct {
+		versions *kversion.Versions
+		opts     []kgo.Opt
+		want     time.Duration
+	}{
+		"3.7":              {kversion.V3_7_0(), nil, maxFetchWait},
+		"3.7, with a wait": {kversion.V3_7_0(), []kgo.Opt{kgo.FetchMaxWait(shortFetchWait)}, shortFetchWait},
+		"3.9":              {kversion.V3_9_0(), nil, shortFetchWait},
+		"4.1":              {kversion.V4_1_0(), nil, shortFetchWait},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inCluster(t, 1, func(t *testing.T, c *cluster) {
+				require.Equal(t, test.want, c.fetchWaitWith(test.opts...))
+			}, kfake.MaxVersions(test.versions))
+		})
+	}
+}
+
+func TestOneOldBrokerKeepsTheFetchWaitLong(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), c.client())
+		require.NoError(t, err)
+		for i, k := range versions.ApiKeys {
+			if k.ApiKey == kmsg.Fetch.Int16() {
+				versions.ApiKeys[i].MaxVersion = 16
+			}
+		}
+		c.ControlKey(int16(kmsg.ApiVersions), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			return versions, nil, c.CurrentNode() == 2
+		})
+		require.Equal(t, maxFetchWait, c.fetchWaitWith())
+	})
+}
+
+func TestOneSilentBrokerKeepsTheFetchWaitLong(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		var isSilent atomic.Bool
+		c.ControlKey(int16(kmsg.Metadata), func(request kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			if topics := request.(*kmsg.MetadataRequest).Topics; len(topics) == 1 && orEmpty(topics[0].Topic) == deadTopic {
+				isSilent.Store(true) // the check of the versions comes next
+				c.DropControl()
+			}
+			return nil, nil, false
+		})
+		c.ControlKey(int16(kmsg.ApiVersions), func(kmsg.Request) (kmsg.Response, error, bool) {
+			c.KeepControl()
+			return nil, nil, isSilent.Swap(false)
+		})
+		require.Equal(t, maxFetchWait, c.fetchWaitWith())
+	})
+}
