@@ -92,6 +92,11 @@ func TestPeerCallsMatchTheGoldenFiles(t *testing.T) {
 	}
 }
 
+func TestPermitMatchesTheGoldenFile(t *testing.T) {
+	data := golden(t, "release6", "permit.bin", func() []byte { return []byte(permitMessage) })
+	require.Equal(t, permitMessage, string(data))
+}
+
 func TestFormatsMatchTheGoldenFiles(t *testing.T) {
 	checkSamples(t, "release3", samples())
 	checkSamples(t, "release6", inquirySamples())

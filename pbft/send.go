@@ -78,15 +78,18 @@ func (n *Node) send(p *peer, o *outgoing) {
 // transmit prefers a call for a bulk body. To keep the order of one-way messages, transport/tcp would
 // otherwise put all later votes behind the bulk bodies of every service.
 func (n *Node) transmit(p *peer, o *outgoing) error {
-	switch {
-	case len(o.body) > bulkSize && p.takesPeerCalls() && p.sending.Load() < maxBulkCallBytes:
-		n.startBulkCall(p, o)
-		return nil
-	case o.kind == requestCall:
-		return n.config.Transport.Send(p.name, n.signer.peerService, o.body)
-	default:
-		return n.config.Transport.Send(p.name, n.signer.service, o.body)
+	service := n.signer.service
+	if o.kind == requestCall {
+		service = n.signer.peerService
 	}
+	if len(o.body) <= bulkSize || !p.takesPeerCalls() || p.sending.Load() >= maxBulkCallBytes {
+		return n.config.Transport.Send(p.name, service, o.body)
+	}
+	if err := n.config.Transport.Send(p.name, service, []byte(permitMessage)); err != nil {
+		return err
+	}
+	n.startBulkCall(p, o)
+	return nil
 }
 
 func (n *Node) startBulkCall(p *peer, o *outgoing) {

@@ -9,8 +9,8 @@ import (
 	"github.com/parley-go/parley/raft"
 )
 
-// formatVersion is the first byte of all that this package stores or sends, except for a nodeState
-// and a peerCall.
+// formatVersion is the first byte of all that this package stores or sends, except for a nodeState,
+// a peerCall and its permit.
 const formatVersion = 1
 
 // MaxCommand is the largest size of a command or query in bytes.
