@@ -59,5 +59,6 @@
 //   - A node fetches large updates and copies in pieces of 64 KiB, with as many concurrent calls as
 //     fill the link, up to 320 to a peer. It repeats a call after 1 to 8 s without progress, and
 //     gives up after 15 to 23 s.
-//   - Nodes trust each other. The transport must allow messages of 128 KiB.
+//   - Nodes trust each other. The transport must allow messages of 128 KiB. If it allows fewer
+//     calls than a transfer uses, calls of other services can fail with transport.ErrOverflow.
 package replicate

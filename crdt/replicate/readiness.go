@@ -122,9 +122,11 @@ func (r *readiness) isUpToDate() bool {
 }
 
 // awaitsPeer reports whether a peer keeps the stage from rising. A silent or starting peer does only
-// that, because it must not stop a node that may be serving.
+// that, because it must not stop a node that may be serving. A node with loaded data skips a starting
+// peer, or one slow disk would delay the restart of the whole cluster.
 func (r *readiness) awaitsPeer() bool {
-	return !r.isUpToDate() || r.count(silent) > 0 || r.count(starting) > 0 && !r.needsNoPeer
+	skipsStarting := r.needsNoPeer || r.hasLoadedData
+	return !r.isUpToDate() || r.count(silent) > 0 || r.count(starting) > 0 && !skipsStarting
 }
 
 func (r *readiness) count(wanted contact) (n int) {

@@ -212,8 +212,8 @@ func TestEnumeratedDefaultReadiness(t *testing.T) {
 			return "peers rely only on a node with data"
 		case hasRisen && s.count(asked)+s.count(silent)+s.count(copying) > 0:
 			return "a node waits for the peers that may answer"
-		case hasRisen && !past.startedAlone && s.count(starting) > 0:
-			return "a node waits for the peers that are starting"
+		case hasRisen && !past.startedAlone && !s.hasLoadedData && s.count(starting) > 0:
+			return "a node without loaded data waits for the peers that are starting"
 		case before.isReady() && !s.isReady() && s.count(starting) > before.count(starting):
 			return "a starting peer makes no node unready"
 		case s.event == "the timer ticks" && s.node.hasSettledList && !s.isReady() &&

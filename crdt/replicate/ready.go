@@ -21,6 +21,7 @@ const errLoading = transport.Code("replicate: the Store is loading its Storage")
 // With Config.StrictReady that is the whole rule. Without it, Ready guesses, and can return without the data:
 //
 //   - If one peer answers, it skips those that fail, are silent for 15 s, or start no Store within 5 s.
+//     It waits for a peer that starts or loads only if this node has loaded no data.
 //   - It trusts a list once SetPeers has added no name for 5 s, or at once if the node has loaded data.
 //     During those seconds, and while the node is empty, a new peer makes it unready until it has
 //     copied from that peer, or the peer has been silent for 1 s.

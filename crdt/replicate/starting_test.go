@@ -6,6 +6,7 @@ import (
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
+	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -28,6 +29,21 @@ func TestNewNodesWaitForAPeerThatIsStarting(t *testing.T) {
 			c.Equal([]string{"a"}, c.elements("b", "old"))
 		})
 	}
+}
+
+func TestSlowDiskDoesNotDelayTheRestartOfOtherNodes(t *testing.T) {
+	runSets(t, func(c sets) {
+		config := c.config
+		config.Transport, config.Storage = c.Join("c"), slowLoad{raft.NewMemoryStorage(), time.Minute}
+		started := make(chan *replicate.Store[set], 1)
+		go func() { started <- must(replicate.Start(crdt.NewORSet[string], config)) }()
+		defer func() { c.nodes["c"] = <-started }()
+		c.startFromDisk("a")
+		c.start("b")
+		c.NoError(c.nodes["a"].Ready(c.within(200 * time.Millisecond)))
+		c.NoError(c.nodes["b"].Ready(c.within(2 * time.Second)))
+		c.Equal([]string{"a"}, c.elements("b", "old"))
+	})
 }
 
 func TestListedNodeWithoutAStoreDelaysOnlyAColdStart(t *testing.T) {
