@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/parley-go/parley/internal/contexterror"
 )
 
 // Kafka holds a fetch of quiet partitions for kgo.FetchMaxWait, and a resumed partition waits for
@@ -29,7 +31,8 @@ const (
 // errNeedsLongWait ends a member before it joins the group, so that one with maxFetchWait follows.
 var errNeedsLongWait = errors.New("not all brokers have confirmed the API versions of Kafka 3.9")
 
-// checkFetchWait returns errNeedsLongWait unless a wait is chosen, or all brokers allow the short one.
+// checkFetchWait returns errNeedsLongWait unless a wait is chosen, all brokers allow the short one,
+// or a hook tracks the client.
 func (m *member) checkFetchWait() error {
 	if m.fetchWait != 0 {
 		return nil
@@ -43,10 +46,30 @@ func (m *member) checkFetchWait() error {
 		requests.Go(func() { allowed[i] = m.allowsShortWait(ctx, broker) })
 	}
 	requests.Wait()
-	if len(allowed) == 0 || slices.Contains(allowed, false) {
+	if m.stopping.Err() != nil {
+		return contexterror.Of(m.stopping)
+	}
+	if len(allowed) > 0 && !slices.Contains(allowed, false) {
+		return nil
+	}
+	hooks, _ := m.client.OptValue(kgo.WithHooks).([]kgo.Hook)
+	if !slices.ContainsFunc(hooks, tracksClient) {
 		return errNeedsLongWait
 	}
+	m.Logger.WarnContext(ctx, "kafka: keeping the short wait for fetches because of a hook: with tiered storage, set kgo.FetchMaxWait to 500 ms", "reason", errNeedsLongWait)
 	return nil
+}
+
+// tracksClient reports whether a hook of the caller would notice that the client is replaced. One
+// that registers metrics may then panic.
+func tracksClient(hook kgo.Hook) bool {
+	switch hook.(type) {
+	case *retryingDialer:
+		return false
+	case kgo.HookNewClient, kgo.HookClientClosed:
+		return true
+	}
+	return false
 }
 
 func (m *member) allowsShortWait(ctx context.Context, broker *kgo.Broker) bool {

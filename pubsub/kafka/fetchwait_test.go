@@ -87,3 +87,11 @@ func TestOneSilentBrokerKeepsTheFetchWaitLong(t *testing.T) {
 		require.Equal(t, maxFetchWait, c.fetchWaitWith())
 	})
 }
+
+func TestHooksSeeOneClientOnOldBrokers(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		var clients clientCounter
+		require.Equal(t, shortFetchWait, c.fetchWaitWith(kgo.WithHooks(&clients)))
+		require.EqualValues(t, 1, clients)
+	}, kfake.MaxVersions(kversion.V3_7_0()))
+}
