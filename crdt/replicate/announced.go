@@ -19,7 +19,7 @@ func (s *Store[S]) fetchAnnounced(from string, delta position) (isFetching bool)
 	if s.history.has(delta) || p.announced[delta] != nil || includes(s.requested, delta) {
 		return false
 	}
-	if w := p.link.estimate(); w.isSlow() || len(p.announced) >= min(2*w.size, maxAnnounced) {
+	if w := p.link.estimate(); w.isSlow() || len(p.announced) >= min(2*w.size, p.link.maxOpenings) {
 		return false
 	}
 	ctx, cancel := context.WithCancel(p.ctx)

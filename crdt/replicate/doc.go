@@ -57,8 +57,8 @@
 //   - Set Config.Restored if the Storage comes from a backup.
 //   - Do not call Prune or Compact on a value, because peers bring back what they remove.
 //   - A node fetches large updates and copies in pieces of 64 KiB, with as many concurrent calls as
-//     fill the link, up to 320 to a peer. It repeats a call after 1 to 8 s without progress, and
-//     gives up after 15 to 23 s.
-//   - Nodes trust each other. The transport must allow messages of 128 KiB. If it allows fewer
-//     calls than a transfer uses, calls of other services can fail with transport.ErrOverflow.
+//     fill the link, up to 320 to a peer, or a quarter of tcp.Config.MaxCalls if that is less. It
+//     repeats a call after 1 to 8 s without progress, and gives up after 15 to 23 s.
+//   - Nodes trust each other. The transport must allow messages of 128 KiB. A custom transport, or a
+//     wrapper without Unwrap, hides its limit of calls, so a transfer can use up a small one.
 package replicate

@@ -7,13 +7,15 @@ import (
 	"sync"
 	"time"
 
+	"github.com/parley-go/parley/internal/service"
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/transport"
 )
 
 // A link admits the calls that fetch pieces from one peer, as its window allows.
 type link struct {
-	turn semaphore // held while the pieces of one reply are admitted
+	turn        semaphore // held while the pieces of one reply are admitted
+	maxOpenings int       // calls for announced deltas, which are outside the window
 
 	mu       sync.Mutex
 	window   window
@@ -28,7 +30,17 @@ type flight struct {
 	postpone func()    // restarts the timeout of that attempt
 }
 
-func newLink() *link { return &link{turn: make(semaphore, 1), window: newWindow()} }
+// newLink divides a quarter of the transport's calls between the window and the openings, and leaves
+// the rest to other services.
+func newLink(t transport.Transport) *link {
+	const most = maxWindow + maxAnnounced
+	calls := most
+	if limit := service.MaxCalls(t); limit > 0 {
+		calls = min(max(limit/4, 1), most)
+	}
+	openings := calls * maxAnnounced / most
+	return &link{turn: make(semaphore, 1), maxOpenings: openings, window: newWindow(calls - openings)}
+}
 
 // estimate returns a copy of the window.
 func (l *link) estimate() window {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
+	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/sim"
 	"github.com/parley-go/parley/vclock"
 )
@@ -104,8 +105,44 @@ func TestTransferOutlastsAFallOfTheRateAndTheHistory(t *testing.T) {
 	})
 }
 
+// startOn starts a node, and lets it meet its peer.
+func (c texts) startOn(t transport.Transport) {
+	config := c.config
+	config.Transport = t
+	c.nodes[t.Local()] = must(replicate.Start(c.newValue, config))
+	c.sleep(3500 * time.Millisecond)
+}
+
+func TestTransferLeavesCallsForOtherServices(t *testing.T) {
+	for _, limit := range []int{2, 16, 40} {
+		runTexts(t, sim.Config{Faults: farLink(hundredMbit), Queue: limit}, 0, func(c texts) {
+			c.crash("b")
+			b := c.Restart("b", nil)
+			c.startOn(b)
+			c.write("", 2, limit*50_000)
+			errs := make(chan error, limit)
+			for range 20 {
+				ctx := c.within(100 * time.Millisecond)
+				for range limit / 2 {
+					go func() {
+						_, err := b.Call(ctx, "a", "other", nil)
+						errs <- err
+					}()
+				}
+				for range limit / 2 {
+					c.NotErrorIs(<-errs, transport.ErrOverflow, "limit %d", limit)
+				}
+				c.sleep(10 * time.Millisecond)
+			}
+			c.requireArrival(2 * time.Second)
+		})
+	}
+}
+
 func TestWindowFitsATransportWithFewCalls(t *testing.T) {
 	runTexts(t, sim.Config{Faults: farLink(hundredMbit), Queue: 4}, 0, func(c texts) {
+		c.crash("b")
+		c.startOn(struct{ transport.Transport }{c.Restart("b", nil)}) // hides the limit
 		c.write("", 1, 2_000_000)
 		c.requireArrival(9 * time.Second)
 		c.requireSentAtMost(2_050_000)

@@ -18,6 +18,7 @@ const (
 // times what arrives in a round trip, so it is 1 on a link that is short or slow. It has no clock.
 type window struct {
 	size    int
+	limit   int // of the ceiling
 	ceiling int // falls when the transport has no room for more calls
 
 	roundTrips []time.Duration // the latest ones; only appended to, so that a copy can read them
@@ -30,7 +31,7 @@ type arrival struct {
 	bytes int
 }
 
-func newWindow() window { return window{size: 1, ceiling: maxWindow} }
+func newWindow(limit int) window { return window{size: 1, limit: limit, ceiling: limit} }
 
 func (w window) roundTrip() time.Duration {
 	if len(w.roundTrips) == 0 {
@@ -47,7 +48,7 @@ func (w window) isSlow() bool { return w.size == 1 && w.pieceTime > slowPiece }
 func (w *window) noteRoundTrip(took time.Duration) {
 	const samples = 16
 	w.roundTrips = append(w.roundTrips[max(0, len(w.roundTrips)+1-samples):], took)
-	w.ceiling = min(w.ceiling+1, maxWindow)
+	w.ceiling = min(w.ceiling+1, w.limit)
 }
 
 func (w *window) notePiece(now time.Time, took time.Duration, bytes int) {

@@ -7,13 +7,29 @@ import (
 	"github.com/parley-go/parley/transport"
 )
 
-// Reservations has the service names that the protocols of one node use. A transport embeds it,
-// under an alias that is not exported, so that Reserve finds it. The zero value is ready to use.
+// Reservations has the service names that the protocols of one node use, and the limit of the calls
+// that they share. A transport embeds it, under an alias that is not exported, so that Reserve and
+// MaxCalls find it. The zero value is ready to use.
 type Reservations struct {
-	names sync.Map // the keys are strings
+	names    sync.Map // the keys are strings
+	maxCalls int
 }
 
 func (r *Reservations) reservedNames() *sync.Map { return &r.names }
+
+func (r *Reservations) callLimit() int { return r.maxCalls }
+
+// SetMaxCalls sets the result of MaxCalls before the transport is used. It is a function because the
+// transport would export a method.
+func SetMaxCalls(r *Reservations, limit int) { r.maxCalls = limit }
+
+// MaxCalls returns how many calls to one peer may be in flight, or 0 if that is unknown.
+func MaxCalls(t transport.Transport) int {
+	if owner, ok := Find[interface{ callLimit() int }](t); ok {
+		return owner.callLimit()
+	}
+	return 0
+}
 
 // Reserve returns an error if a protocol has reserved the name on this node already. A protocol
 // calls it before it touches its storage or registers a handler, because a second handler would
