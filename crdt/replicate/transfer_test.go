@@ -122,7 +122,7 @@ func TestTransferLeavesCallsForOtherServices(t *testing.T) {
 			c.write("", 2, limit*50_000)
 			errs := make(chan error, limit)
 			for range 20 {
-				ctx := c.within(100 * time.Millisecond)
+				ctx := c.within(time.Microsecond) // longer calls would make the window shrink
 				for range limit / 2 {
 					go func() {
 						_, err := b.Call(ctx, "a", "other", nil)
@@ -132,7 +132,7 @@ func TestTransferLeavesCallsForOtherServices(t *testing.T) {
 				for range limit / 2 {
 					c.NotErrorIs(<-errs, transport.ErrOverflow, "limit %d", limit)
 				}
-				c.sleep(10 * time.Millisecond)
+				c.sleep(110 * time.Millisecond)
 			}
 			c.requireArrival(2 * time.Second)
 		})
