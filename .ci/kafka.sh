@@ -36,7 +36,7 @@ build_released_consumer() {
 	unpack 8e4f8b9
 	rm -rf "$tree/pubsub/kafka/internal"
 	cp -R pubsub/kafka/internal "$tree/pubsub/kafka"
-	go -C "$tree/pubsub/kafka" test -c -o "$bin/realkafka-released" ./internal/realkafka
+	go -C "$tree/pubsub/kafka" test -c -tags at_8e4f8b9 -o "$bin/realkafka-released" ./internal/realkafka
 }
 
 # need_kafka VERSION FOLDER installs Java, and puts the jars of Kafka into the folder.

@@ -1,3 +1,5 @@
+//go:build !at_8e4f8b9
+
 package realkafka
 
 import (
