@@ -2,6 +2,7 @@ package disk_test
 
 import (
 	"fmt"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,7 +65,7 @@ func TestAnyDirectoryAtThePathIsUsed(t *testing.T) {
 	_, err = w.Create("/dir/1")
 	require.NoError(t, err)
 	require.ErrorContains(t, w.Check(), "/dir/0 was deleted")
-	require.Equal(t, []string{"/dir/1"}, d.Files())
+	require.Equal(t, []string{filepath.FromSlash("/dir/1")}, d.Files())
 }
 
 func TestManyFilesAreCheckedLessOften(t *testing.T) {

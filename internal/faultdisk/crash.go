@@ -14,7 +14,7 @@ func (d *Disk) Crash() {
 	d.durable = maps.Clone(d.names)
 	d.pending = nil
 	seen := map[*node]bool{}
-	for _, name := range slices.Sorted(maps.Keys(d.names)) {
+	for _, name := range d.sortedNames() {
 		n := d.names[name]
 		if seen[n] {
 			continue

@@ -9,7 +9,6 @@ import (
 	"math"
 	"math/rand/v2"
 	"path/filepath"
-	"slices"
 	"sync"
 	"syscall"
 
@@ -26,7 +25,8 @@ var (
 )
 
 // A Disk is a simulated disk. All methods are safe for concurrent use. The same seed and
-// the same calls in the same order have the same results.
+// the same calls in the same order have the same results, on every system. As on a real disk,
+// a name may have slashes in place of the separator of the system.
 type Disk struct {
 	mu   sync.Mutex
 	rand *rand.Rand
@@ -78,7 +78,7 @@ func (d *Disk) List(dir string) (list []string, err error) {
 	if d.down {
 		return nil, ErrCrashed
 	}
-	for _, name := range slices.Sorted(maps.Keys(d.names)) {
+	for _, name := range d.sortedNames() {
 		if filepath.Dir(name) == filepath.Clean(dir) {
 			list = append(list, filepath.Base(name))
 		}
@@ -88,6 +88,7 @@ func (d *Disk) List(dir string) (list []string, err error) {
 
 // Open opens an existing file.
 func (d *Disk) Open(name string) (disk.File, error) {
+	name = filepath.FromSlash(name)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.down {
@@ -105,6 +106,7 @@ func (d *Disk) OpenWrite(name string) (disk.File, error) { return d.Open(name) }
 
 // Create creates a file.
 func (d *Disk) Create(name string) (disk.File, error) {
+	name = filepath.FromSlash(name)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.names[name] != nil && !d.down {
@@ -119,6 +121,7 @@ func (d *Disk) Create(name string) (disk.File, error) {
 
 // Rename renames a file.
 func (d *Disk) Rename(from, to string) error {
+	from, to = filepath.FromSlash(from), filepath.FromSlash(to)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.names[from] == nil && !d.down {
@@ -129,6 +132,7 @@ func (d *Disk) Rename(from, to string) error {
 
 // Remove removes a file.
 func (d *Disk) Remove(name string) error {
+	name = filepath.FromSlash(name)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.names[name] == nil && !d.down {
@@ -176,6 +180,7 @@ func (d *Disk) SyncDir(string) error {
 
 // Lock takes a lock. Kill and Crash release it.
 func (d *Disk) Lock(name string) (io.Closer, error) {
+	name = filepath.FromSlash(name)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.down {

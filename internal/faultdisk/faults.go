@@ -2,7 +2,7 @@ package faultdisk
 
 import (
 	"io/fs"
-	"maps"
+	"path/filepath"
 	"slices"
 )
 
@@ -77,6 +77,7 @@ func (d *Disk) withLock(f func()) {
 
 // FlipBit inverts a bit of a file.
 func (d *Disk) FlipBit(name string, at int64, bit int) {
+	name = filepath.FromSlash(name)
 	d.withLock(func() {
 		n := d.names[name]
 		n.cache[at] ^= 1 << bit
@@ -88,6 +89,7 @@ func (d *Disk) FlipBit(name string, at int64, bit int) {
 
 // ReadFile returns the contents of a file.
 func (d *Disk) ReadFile(name string) (b []byte, err error) {
+	name = filepath.FromSlash(name)
 	d.withLock(func() {
 		n := d.names[name]
 		if n == nil {
@@ -101,6 +103,7 @@ func (d *Disk) ReadFile(name string) (b []byte, err error) {
 
 // WriteFile creates a file and syncs it.
 func (d *Disk) WriteFile(name string, content []byte) {
+	name = filepath.FromSlash(name)
 	d.withLock(func() {
 		n := &node{cache: slices.Clone(content), synced: slices.Clone(content)}
 		d.names[name], d.durable[name] = n, n
@@ -109,6 +112,6 @@ func (d *Disk) WriteFile(name string, content []byte) {
 
 // Files returns the names of all files, in order.
 func (d *Disk) Files() (names []string) {
-	d.withLock(func() { names = slices.Sorted(maps.Keys(d.names)) })
+	d.withLock(func() { names = d.sortedNames() })
 	return names
 }

@@ -41,6 +41,13 @@ func withParents(dir string) []string {
 	return names
 }
 
+// sortedNames returns the names of all files, in an order that does not depend on the separator.
+func (d *Disk) sortedNames() []string {
+	return slices.SortedFunc(maps.Keys(d.names), func(a, b string) int {
+		return strings.Compare(filepath.ToSlash(a), filepath.ToSlash(b))
+	})
+}
+
 func (d *Disk) nextID() uint64 {
 	d.lastID++
 	return d.lastID
@@ -52,6 +59,7 @@ func (d *Disk) isRemoved(dir string) bool {
 
 // Stat describes a file, or a directory that MakeDir has created.
 func (d *Disk) Stat(name string) (disk.Info, error) {
+	name = filepath.FromSlash(name)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.down {

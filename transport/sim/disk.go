@@ -2,6 +2,7 @@ package sim
 
 import (
 	"io"
+	"path/filepath"
 	"time"
 
 	"github.com/parley-go/parley/internal/disk"
@@ -47,7 +48,7 @@ func (m mount) open(f func(name string) (disk.File, error), name string) (disk.F
 	if err != nil {
 		return nil, err
 	}
-	return slowFile{file, m.node, draw.Key(m.node.world.config.Seed, "sync", m.node.host.name, name)}, nil
+	return slowFile{file, m.node, draw.Key(m.node.world.config.Seed, "sync", m.node.host.name, filepath.ToSlash(name))}, nil
 }
 
 func (m mount) MakeDir(dir string) error                 { return m.change(m.disk.MakeDir, dir) }
