@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/parley-go/parley/internal/adminapi"
@@ -119,7 +118,7 @@ func diskProblems(node string, space Space, err error) []Problem {
 		p.Nodes, p.dependsOn = []string{node}, []string{node}
 	}
 	switch {
-	case disk.IsFull(space.Free, space.Total), errors.Is(err, syscall.ENOSPC):
+	case disk.IsFull(space.Free, space.Total), disk.IsNoSpace(err):
 		p.Kind, p.Text = DiskFull, subject+" has no space left"
 	case space.IsLow():
 		p.Kind, p.Text = DiskLow, fmt.Sprintf("%s has only %s of free space", subject, adminapi.Bytes(space.Free))

@@ -28,7 +28,7 @@ type FS interface {
 	Create(name string) (File, error)
 	// Rename renames a file. It atomically replaces a file that has the new name.
 	Rename(from, to string) error
-	// Remove removes a file. Open files can still be read.
+	// Remove removes a file. The results of Open can still be read.
 	Remove(name string) error
 	// SyncDir syncs the names in a directory.
 	SyncDir(dir string) error

@@ -3,6 +3,9 @@ package disk_test
 import (
 	"os"
 	"path/filepath"
+	"runtime"
+	"slices"
+	"syscall"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -57,8 +60,8 @@ func TestLockIsExclusiveUntilClosed(t *testing.T) {
 
 // A directory that is there may be below one that knows no syncs.
 func TestMakeDirBelowWhatCannotBeSynced(t *testing.T) {
-	if _, err := os.Stat("/proc/self"); err != nil {
-		t.Skip("no /proc here")
+	if _, err := os.Stat("/proc/self"); err != nil || runtime.GOOS != "linux" {
+		t.Skip("needs the /proc of Linux")
 	}
 	require.Error(t, disk.OS{}.SyncDir("/proc"))
 	require.NoError(t, disk.OS{}.MakeDir("/proc/self"))
@@ -74,4 +77,53 @@ func TestMakeDirMakesParents(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, []string{"f"}, names)
 	require.Error(t, disk.OS{}.MakeDir(filepath.Join(dir, "f")))
+}
+
+func TestFileIsRenamedAndRemovedWhileItIsRead(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "f")
+	require.NoError(t, os.WriteFile(name, []byte("data"), 0o600))
+	reader, err := disk.OS{}.Open(name)
+	require.NoError(t, err)
+	defer reader.Close()
+	require.NoError(t, disk.OS{}.Rename(name, name+".old"))
+	require.NoError(t, disk.OS{}.Remove(name+".old"))
+	got := make([]byte, 4)
+	require.NoError(t, disk.ReadFull(reader, got, 0))
+	require.Equal(t, "data", string(got))
+}
+
+func TestReaderOfALockFileDoesNotHoldTheLock(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "lock")
+	require.NoError(t, os.WriteFile(name, nil, 0o600))
+	reader, err := os.Open(name)
+	require.NoError(t, err)
+	defer reader.Close()
+	held, err := disk.OS{}.Lock(name)
+	require.NoError(t, err)
+	require.NoError(t, held.Close())
+}
+
+func TestSpaceIsMeasuredForFilesAndDirectories(t *testing.T) {
+	if !slices.Contains([]string{"linux", "darwin", "windows"}, runtime.GOOS) {
+		t.Skip("this system may not tell the space")
+	}
+	dir := t.TempDir()
+	t.Chdir(dir)
+	require.NoError(t, os.WriteFile("f", nil, 0o600))
+	for _, path := range []string{dir, dir + "/", ".", "f", filepath.Join(dir, "f")} {
+		space, err := disk.SpaceOf(path)
+		require.NoError(t, err, path)
+		require.Positive(t, space.Free, path)
+		require.GreaterOrEqual(t, space.Total, space.Free, path)
+	}
+	_, err := disk.SpaceOf("missing")
+	require.ErrorIs(t, err, os.ErrNotExist)
+}
+
+func TestFullDiskIsRecognizedByTheNumbersOfThisSystem(t *testing.T) {
+	onWindows := runtime.GOOS == "windows"
+	for errno, want := range map[syscall.Errno]bool{syscall.ENOSPC: true, syscall.EIO: false, 39: onWindows, 112: onWindows} {
+		require.Equal(t, want, disk.IsNoSpace(&os.PathError{Op: "write", Err: errno}), errno)
+	}
+	require.False(t, disk.IsNoSpace(nil))
 }

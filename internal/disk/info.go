@@ -3,7 +3,7 @@ package disk
 import "os"
 
 // An ID distinguishes the files and directories that exist at one time. It is zero on systems that
-// do not tell it. Windows is one of them, but there an open file cannot lose its name.
+// do not tell it. Windows is one of them, but there a file that is open for writing keeps its name.
 type ID struct{ Device, Number uint64 }
 
 // Info describes a file or a directory.

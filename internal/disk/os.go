@@ -8,7 +8,8 @@ import (
 	"syscall"
 )
 
-// OS is the file system of the operating system.
+// OS is the file system of the operating system. On Windows, an operation waits up to 2 s for
+// another program that has its file open.
 type OS struct{}
 
 var _ FS = OS{} // constant: an assertion
@@ -61,10 +62,10 @@ func (OS) Create(name string) (File, error) {
 }
 
 // Rename renames a file.
-func (OS) Rename(from, to string) error { return os.Rename(from, to) }
+func (OS) Rename(from, to string) error { return rename(from, to) }
 
 // Remove removes a file.
-func (OS) Remove(name string) error { return os.Remove(name) }
+func (OS) Remove(name string) error { return remove(name) }
 
 // SyncDir syncs the names in a directory.
 func (OS) SyncDir(dir string) error { return syncDir(dir) }
@@ -75,7 +76,7 @@ func (OS) Lock(name string) (io.Closer, error) { return lock(name) }
 type file struct{ *os.File }
 
 func open(name string, flag int) (File, error) {
-	f, err := os.OpenFile(name, flag, 0o600)
+	f, err := openFile(name, flag)
 	if err != nil {
 		return nil, err
 	}

@@ -11,19 +11,36 @@ import (
 // sharingViolation is ERROR_SHARING_VIOLATION.
 const sharingViolation syscall.Errno = 32
 
-// lock opens the file exclusively. The kernel closes it when the process ends.
+// The functions of Windows that package syscall lacks.
+var (
+	kernel32               = syscall.NewLazyDLL("kernel32.dll")
+	procGetDiskFreeSpaceEx = kernel32.NewProc("GetDiskFreeSpaceExW")
+	procGetTickCount       = kernel32.NewProc("GetTickCount")
+	procSleep              = kernel32.NewProc("Sleep")
+)
+
+// lock opens the file as its only writer. The kernel closes it when the process ends. Readers are
+// allowed, so that a program that copies the directory neither fails nor holds the lock.
 func lock(name string) (io.Closer, error) {
-	path, err := syscall.UTF16PtrFromString(name)
-	if err != nil {
-		return nil, err
-	}
-	h, err := syscall.CreateFile(path, syscall.GENERIC_READ|syscall.GENERIC_WRITE, 0, nil,
-		syscall.OPEN_ALWAYS, syscall.FILE_ATTRIBUTE_NORMAL, 0)
+	f, err := createFile(name, syscall.GENERIC_READ|syscall.GENERIC_WRITE, syscall.FILE_SHARE_READ, syscall.OPEN_ALWAYS)
 	if errors.Is(err, sharingViolation) {
 		return nil, fmt.Errorf("%w: %s", ErrLocked, name)
 	}
 	if err != nil {
 		return nil, &os.PathError{Op: "lock", Path: name, Err: err}
+	}
+	return f, nil
+}
+
+// createFile opens a file with a share mode, which package os does not let its caller choose.
+func createFile(name string, access, share, disposition uint32) (*os.File, error) {
+	path, err := syscall.UTF16PtrFromString(name)
+	if err != nil {
+		return nil, err
+	}
+	h, err := syscall.CreateFile(path, access, share, nil, disposition, syscall.FILE_ATTRIBUTE_NORMAL, 0)
+	if err != nil {
+		return nil, err
 	}
 	return os.NewFile(uintptr(h), name), nil
 }

@@ -1,6 +1,10 @@
 package disk
 
-import "errors"
+import (
+	"errors"
+	"runtime"
+	"syscall"
+)
 
 // Space is the size of a file system in bytes.
 type Space struct {
@@ -25,3 +29,13 @@ func SpaceUnder(storage any) (free, total uint64, err error) {
 // IsFull reports whether a disk has so little space that the next write may fail. total is 0 if the
 // space is unknown.
 func IsFull(free, total uint64) bool { return total > 0 && free < 1<<20 }
+
+// IsNoSpace reports whether an operation has failed because the disk is full. Windows has its own
+// numbers for that, and only this library and its simulator return syscall.ENOSPC there.
+func IsNoSpace(err error) bool {
+	const handleDiskFull, diskFull syscall.Errno = 39, 112 // ERROR_HANDLE_DISK_FULL, ERROR_DISK_FULL
+	if runtime.GOOS == "windows" && (errors.Is(err, handleDiskFull) || errors.Is(err, diskFull)) {
+		return true
+	}
+	return errors.Is(err, syscall.ENOSPC)
+}

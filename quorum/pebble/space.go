@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/parley-go/parley/internal/disk"
 )
 
 // The space that writes must leave on the disk. Pebble needs it for its log and its list of tables,
@@ -169,7 +171,7 @@ func (f *pausingFS) noteResult(err error) {
 	switch {
 	case err == nil:
 		f.err = nil
-	case errors.Is(err, syscall.ENOSPC):
+	case disk.IsNoSpace(err):
 		if time.Since(f.failedAt) > forgetFailure {
 			f.pause = 0
 		}

@@ -5,8 +5,9 @@ import (
 	"fmt"
 	"io/fs"
 	"sync"
-	"syscall"
 	"time"
+
+	"github.com/parley-go/parley/internal/disk"
 )
 
 // tableErrors remembers that the disk has failed a flush or a compaction, for another reason than a
@@ -23,7 +24,7 @@ func (t *tableErrors) noteResult(err error) {
 	switch {
 	case err == nil:
 		t.err = nil
-	case errors.As(err, new(*fs.PathError)) && !errors.Is(err, syscall.ENOSPC):
+	case errors.As(err, new(*fs.PathError)) && !disk.IsNoSpace(err):
 		t.err = fmt.Errorf("the tables cannot be written or merged: %w", err)
 		t.failedAt = time.Now()
 	}

@@ -15,3 +15,9 @@ func syncDir(dir string) error {
 	}
 	return f.Close()
 }
+
+func openFile(name string, flag int) (*os.File, error) { return os.OpenFile(name, flag, 0o600) }
+
+func rename(from, to string) error { return os.Rename(from, to) }
+
+func remove(name string) error { return os.Remove(name) }
