@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"net/netip"
+	"runtime"
 	"slices"
 	"sync"
 	"syscall"
@@ -68,7 +69,13 @@ func (t *Transport) logRefusal(raw net.Conn, err error) {
 }
 
 // isHangUp reports whether the other side has closed the connection instead of sending something.
-func isHangUp(err error) bool { return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET) }
+func isHangUp(err error) bool {
+	const aborted, reset syscall.Errno = 10053, 10054 // WSAECONNABORTED, WSAECONNRESET
+	if runtime.GOOS == "windows" && (errors.Is(err, aborted) || errors.Is(err, reset)) {
+		return true
+	}
+	return errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET)
+}
 
 // acceptStream does the handshake of the node that accepts.
 func (t *Transport) acceptStream(raw net.Conn) error {
