@@ -121,12 +121,12 @@ func TestTestsDoNotSleep(t *testing.T) {
 		for _, f := range sources(t, root) {
 			// The situations of the comparison assert nothing, and go test skips them. They sleep for
 			// the length of a fault, in the virtual time that another file starts, or on real sockets.
-			if !f.test || filepath.Dir(f.path) == "verify/behaviour" {
+			if !f.test || f.dir() == "verify/behaviour" {
 				continue
 			}
 			ast.Inspect(f.syntax, func(n ast.Node) bool {
 				sel, ok := n.(*ast.SelectorExpr)
-				if id, isName := identOf(sel, ok); isName && id == "time" && sel.Sel.Name == "Sleep" && !f.in("testing/synctest") && !f.in(module+"/transport/sim") && filepath.Dir(f.path) != "transport/sim" {
+				if id, isName := identOf(sel, ok); isName && id == "time" && sel.Sel.Name == "Sleep" && !f.in("testing/synctest") && !f.in(module+"/transport/sim") && f.dir() != "transport/sim" {
 					t.Errorf("%s: time.Sleep in a test that runs in real time", f.at(n))
 				}
 				return true
@@ -149,7 +149,7 @@ func identOf(sel *ast.SelectorExpr, ok bool) (string, bool) {
 func TestPackagesCheckForLeakedGoroutines(t *testing.T) {
 	checks := map[string]bool{}
 	for _, f := range librarySources(t) {
-		dir := filepath.Dir(f.path)
+		dir := f.dir()
 		checks[dir] = checks[dir] || f.test && f.in("go.uber.org/goleak")
 	}
 	for dir, checked := range checks {
@@ -184,6 +184,9 @@ type source struct {
 	syntax *ast.File
 	test   bool
 }
+
+// dir returns the directory of the file, with slashes on every system.
+func (f source) dir() string { return filepath.ToSlash(filepath.Dir(f.path)) }
 
 func (f source) line(p token.Pos) int { return f.fset.Position(p).Line }
 func (f source) at(n ast.Node) string { return f.fset.Position(n.Pos()).String() }
