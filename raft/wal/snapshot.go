@@ -74,10 +74,11 @@ type snapshots struct {
 	onlyUnnamed atomic.Bool // the newest snapshot is not in the directory
 
 	mu        sync.Mutex
-	valid     []snapshotFile   // from the oldest to the newest
-	damaged   []snapshotFile   // can be removed when the next snapshot is committed
-	tempCount int              // number of calls of tempName
-	unnamed   *unnamedSnapshot // nil, or the newest
+	valid     []snapshotFile    // from the oldest to the newest
+	damaged   []snapshotFile    // can be removed when the next snapshot is committed
+	tempCount int               // number of calls of tempName
+	unnamed   *unnamedSnapshot  // nil, or the newest
+	writing   map[int]disk.File // the unfinished snapshots, by their tempCount
 	closed    bool
 }
 
@@ -127,6 +128,35 @@ func (s *snapshots) close() {
 	defer s.mu.Unlock()
 	s.closed = true
 	s.dropUnnamed()
+	for _, f := range s.writing { // any order: each one is closed alone
+		_ = f.Close() // the next Open removes the file, which Windows refuses while it is open
+	}
+	s.writing = nil
+}
+
+func (s *snapshots) isClosed() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.closed
+}
+
+// beginWriting hands over a file, so that it is closed together with the Log.
+func (s *snapshots) beginWriting(number int, f disk.File) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.closed {
+		return errors.Join(ErrClosed, f.Close())
+	}
+	s.writing[number] = f
+	return nil
+}
+
+// endWriting undoes beginWriting, and reports whether the file is still open.
+func (s *snapshots) endWriting(number int) (open bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.writing, number)
+	return !s.closed
 }
 
 func (s *snapshots) create(info raft.SnapshotInfo) (raft.SnapshotWriter, error) {
@@ -137,7 +167,8 @@ func (s *snapshots) create(info raft.SnapshotInfo) (raft.SnapshotWriter, error) 
 	s.mu.Lock()
 	s.tempCount++
 	id := snapshotFile{info.Index, info.Term}
-	temp := id.tempName(s.tempCount)
+	tempNumber := s.tempCount
+	temp := id.tempName(tempNumber)
 	closed := s.closed
 	s.mu.Unlock()
 	if closed {
@@ -151,8 +182,11 @@ func (s *snapshots) create(info raft.SnapshotInfo) (raft.SnapshotWriter, error) 
 	if err != nil {
 		return nil, err
 	}
+	if err := s.beginWriting(tempNumber, f); err != nil {
+		return nil, err
+	}
 	w := &snapshotWriter{
-		snapshots: s, id: id, temp: temp, file: f, block: make([]byte, 0, blockSize+crcSize),
+		snapshots: s, id: id, temp: temp, tempNumber: tempNumber, file: f, block: make([]byte, 0, blockSize+crcSize),
 		headerCRC: binary.LittleEndian.Uint32(head[len(head)-crcSize:]),
 	}
 	if err := w.write(head); err != nil {
@@ -163,10 +197,11 @@ func (s *snapshots) create(info raft.SnapshotInfo) (raft.SnapshotWriter, error) 
 
 // A snapshotWriter writes a snapshot to a temporary file.
 type snapshotWriter struct {
-	snapshots *snapshots
-	id        snapshotFile
-	temp      string    // empty for an unnamed snapshot
-	file      disk.File // nil after Commit or Abort
+	snapshots  *snapshots
+	id         snapshotFile
+	temp       string // empty for an unnamed snapshot
+	tempNumber int
+	file       disk.File // nil after Commit or Abort
 
 	headerCRC uint32 // see snapshot_format.go
 	block     []byte // the present block
@@ -186,6 +221,9 @@ func (w *snapshotWriter) write(b []byte) error {
 	if w.err == nil && w.offset-w.synced >= syncEvery {
 		w.synced = w.offset
 		w.err = w.file.Sync()
+	}
+	if w.err != nil && w.snapshots.isClosed() {
+		w.err = nil // Commit returns ErrClosed
 	}
 	return w.err
 }
@@ -232,11 +270,13 @@ func (w *snapshotWriter) Commit() error {
 	if w.write(end) == nil {
 		w.err = w.file.Sync()
 	}
-	if w.err != nil {
-		return errors.Join(w.err, w.Abort())
+	f := w.takeFile()
+	if f == nil {
+		return ErrClosed
 	}
-	f := w.file
-	w.file = nil
+	if w.err != nil {
+		return errors.Join(w.err, f.Close(), w.snapshots.removeTemp(w.temp))
+	}
 	if w.temp == "" || w.snapshots.fs.Deleted() {
 		return w.snapshots.commitUnnamed(w.id, f)
 	}
@@ -248,12 +288,21 @@ func (w *snapshotWriter) Commit() error {
 
 // Abort removes the snapshot. After Commit it does nothing.
 func (w *snapshotWriter) Abort() error {
-	if w.file == nil {
+	f := w.takeFile()
+	if f == nil {
 		return nil
 	}
-	err := w.file.Close()
+	return errors.Join(f.Close(), w.snapshots.removeTemp(w.temp))
+}
+
+// takeFile ends the writer. It returns the file, or nil if that is closed already.
+func (w *snapshotWriter) takeFile() disk.File {
+	f := w.file
 	w.file = nil
-	return errors.Join(err, w.snapshots.removeTemp(w.temp))
+	if f == nil || !w.snapshots.endWriting(w.tempNumber) {
+		return nil
+	}
+	return f
 }
 
 // removeTemp removes a temporary file. It does nothing after Close, because another Log
