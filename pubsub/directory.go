@@ -11,6 +11,7 @@ import (
 	"unicode"
 
 	"github.com/parley-go/parley/internal/disk"
+	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/pubsub/internal/store"
 )
 
@@ -88,10 +89,29 @@ func (d directory) names() (names []string, err error) {
 			}
 		}
 	}
-	add(files, d.marker, d.marker+tombstone)
+	add(slices.DeleteFunc(files, d.isAppleDouble), d.marker, d.marker+tombstone)
 	add(dirs, d.stores...)
 	slices.Sort(names)
 	return slices.Compact(names), nil
+}
+
+// isAppleDouble reports whether macOS has added a file. The name of a topic or group may have the
+// same prefix, but its marker is empty.
+func (d directory) isAppleDouble(file string) bool {
+	if !strings.HasPrefix(file, disk.AppleDoublePrefix) {
+		return false
+	}
+	info, err := d.fsys.Stat(filepath.Join(d.path, file))
+	return err == nil && info.Size > 0
+}
+
+// checkFileName returns an ErrInvalid if no file can be named after a topic or group. Before version
+// 11, Windows takes a name such as nul.topic for a device.
+func checkFileName(m machine.Machine, kind, name string) error {
+	if machine.Simulated(m) || filepath.IsLocal(pathOf("", name, topicMarker)) {
+		return nil
+	}
+	return fmt.Errorf("%w: %s name %q: this system reserves it for a device", ErrInvalid, kind, name)
 }
 
 // A presence is what the files say about a topic or group.
@@ -217,11 +237,8 @@ func lockDirectory(fsys disk.FS, dir string) (io.Closer, error) {
 }
 
 func fileExists(fsys disk.FS, path string) (bool, error) {
-	f, err := fsys.Open(path)
-	if err != nil {
-		return false, ignoreNotExist(err)
-	}
-	return true, f.Close()
+	_, err := fsys.Stat(path)
+	return err == nil, ignoreNotExist(err)
 }
 
 func ignoreNotExist(err error) error {

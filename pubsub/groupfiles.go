@@ -67,6 +67,9 @@ func (t *topic) createGroup(name string, from position) error {
 	if limit := t.log.config.MaxGroups; len(t.groups) >= limit {
 		return fmt.Errorf("%w: cannot create group %q: LogConfig.MaxGroups is %d", ErrFull, name, limit)
 	}
+	if err := checkFileName(t.log.config.Machine, "group", name); err != nil {
+		return err
+	}
 	start, err := t.startOf(from)
 	if err != nil {
 		return err

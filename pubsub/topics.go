@@ -81,6 +81,9 @@ func (l *Log) createTopic(name string) (*topic, error) {
 	if len(l.topics) >= l.config.MaxTopics {
 		return nil, fmt.Errorf("%w: cannot create topic %q: LogConfig.MaxTopics is %d", ErrFull, name, l.config.MaxTopics)
 	}
+	if err := checkFileName(l.config.Machine, "topic", name); err != nil {
+		return nil, err
+	}
 	messages, err := store.OpenOrCreate(l.storeConfig(l.dir.pathOf(name, messagesDir)))
 	if err != nil {
 		return nil, fmt.Errorf("pubsub: create topic %q: %w", name, err)

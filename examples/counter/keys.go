@@ -88,6 +88,9 @@ func checkNoOtherKeys(dir string, names []string) error {
 		return err
 	}
 	for _, file := range files {
+		if strings.HasPrefix(file.Name(), "._") { // macOS adds such files
+			continue
+		}
 		path := filepath.Join(dir, file.Name())
 		replaced := slices.ContainsFunc(names, func(name string) bool { return serverFile(dir, name, ".keys") == path })
 		if filepath.Ext(path) == ".keys" && !replaced {

@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 
 	"github.com/parley-go/parley/quorum"
@@ -41,6 +42,7 @@ func checkDataMode(dir, mode string, log *slog.Logger) error {
 	has := map[string]bool{}
 	for _, file := range files {
 		switch ext := filepath.Ext(file.Name()); {
+		case strings.HasPrefix(file.Name(), "._"): // macOS adds such files
 		case file.Name() == quorumFile || file.Name() == quorumFolder:
 			has[modeAP] = true
 		case ext == ".wal" || ext == ".snap":

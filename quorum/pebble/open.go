@@ -88,7 +88,7 @@ func hasFile(names []string, pattern string) bool {
 	})
 }
 
-func hasTables(names []string) bool { return hasFile(names, "*.sst") }
+func hasTables(names []string) bool { return hasFile(names, "[0-9]*.sst") }
 func hasLogs(names []string) bool   { return hasFile(names, "[0-9]*.log") }
 
 // lockDirectory refuses a directory with other files. Pebble would change the database of another
@@ -102,7 +102,7 @@ func lockDirectory(dir string) (io.Closer, error) {
 	if err != nil {
 		return nil, err
 	}
-	names = slices.DeleteFunc(names, func(name string) bool { return name[0] == '.' })
+	names = slices.DeleteFunc(names, func(name string) bool { return name[0] == '.' || disk.IsSystemFile(name) })
 	if len(names) > 0 && !hasFile(names, markerFile) {
 		return nil, fmt.Errorf("%w: the directory has the file %q, but no file %s: it is not that of a quorum store on Pebble, or only a part of a backup", quorum.ErrInvalid, names[0], markerFile)
 	}

@@ -125,7 +125,7 @@ func TestOpenRefusesMistakes(t *testing.T) {
 func TestOpenRefusesTheDirectoryOfAnotherStorage(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.Mkdir(filepath.Join(dir, "lost+found"), 0o700))
-	for _, name := range []string{".keep", "quorum.db"} {
+	for _, name := range []string{".keep", "._000001.sst", "Thumbs.db", "desktop.ini", "quorum.db"} {
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name), nil, 0o600))
 	}
 	s, err := Open(dir, Config{})

@@ -37,7 +37,7 @@ func watch(dir string) *watchedFS {
 
 // keepsContents reports whether Pebble needs a file with this name, and writes it only once.
 func keepsContents(name string) bool {
-	return filepath.Ext(name) == ".sst" || strings.HasPrefix(name, "marker.")
+	return filepath.Ext(name) == ".sst" && !disk.IsSystemFile(name) || strings.HasPrefix(name, "marker.")
 }
 
 // checkDir returns an error if no directory is at the path. f may be nil.
