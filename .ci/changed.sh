@@ -94,10 +94,10 @@ race_affected() {
 	if grep -q '/redis ' "$work/affected"; then need redis-server redis-server; fi
 	if grep -q '/kafka ' "$work/affected"; then need kcat kcat; fi
 	if grep -q '/prometheus ' "$work/affected"; then need_promtool; fi
-	except="^[.]\$|$sequential" SIM_SEED=1001 with_more_memory in_affected . go test -count=1 -race
-	only='^[.]/(crdt|ring|vclock)$' in_affected . go test -count=1 -race -run 'Concurrent|During'
-	in_affected "$(grep -v jetstream <<<"$adapters") ./examples" go test -count=1 -race
-	in_affected ./pubsub/jetstream go test -count=1 -race -short -parallel 8
+	except="^[.]\$|$sequential" SIM_SEED=1001 with_more_memory in_affected . go test -count=1 "${race[@]}"
+	only='^[.]/(crdt|ring|vclock)$' in_affected . go test -count=1 "${race[@]}" -run 'Concurrent|During'
+	in_affected "$(grep -v jetstream <<<"$adapters") ./examples" go test -count=1 "${race[@]}"
+	in_affected ./pubsub/jetstream go test -count=1 "${race[@]}" -short -parallel 8
 }
 
 fuzz_changed() {
