@@ -258,6 +258,9 @@ func (c *Config) coreConfig(disk uint64) core.Config {
 	if guarded, ok := c.Storage.(interface{ NewGroupObstacle() string }); ok { // that of package server
 		config.NewGroupObstacle = guarded.NewGroupObstacle
 	}
+	if guard, ok := c.Storage.(restoreGuard); ok {
+		config.RestoreObstacle = guard.RestoreObstacle
+	}
 	return config
 }
 

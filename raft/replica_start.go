@@ -87,6 +87,9 @@ func newReplica(host *Host, config Config) (*replica, error) {
 	}
 	r.retention = retention{core: r.core, config: &r.config, log: &r.log}
 	r.unappliedIndex, r.savedCommitIndex = r.applier.index, r.applier.index
+	if querier, ok := config.Storage.(dataQuerier); ok {
+		querier.SetDataQuery(r.askForData)
+	}
 	if !isNew && config.Backup != nil {
 		r.log.add(slog.LevelWarn, "Config.Backup is ignored, because the storage is not empty")
 	}

@@ -35,6 +35,9 @@
 // If no seed answers or DNS fails, a single first voter begins after 10 s. It begins at once if Seeds
 // lead only to itself. So remove Voters after the first start.
 //
+// A node that has only a backup searches in the same way. It starts no group while a node with newer
+// data runs, and for 15 s after that. It cannot know of stopped nodes, so remove Backup after a restore.
+//
 // A node takes and renews leases only while CheckReady of the group "state" succeeds. So a node that is
 // cut off, removed, or not added yet leaves the jobs to others. If that group has no leader for about the
 // TTL, all leases end.

@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"io"
@@ -27,6 +28,7 @@ type site struct {
 	servers  map[string]*server.Server
 
 	certificates string // for later starts; empty for plain text
+	backup       []byte // of the group "state", for later starts
 }
 
 // simulate calls f when the first voters are ready and have applied one command, and when more
@@ -66,10 +68,14 @@ func (s *site) start(name string) {
 	if s.machines[name] == nil {
 		s.machines[name] = s.Restart(name, nil)
 	}
+	state := raft.Config{StateMachine: &counter{}}
+	if s.backup != nil {
+		state.Backup = bytes.NewReader(s.backup)
+	}
 	started, err := server.Start(server.Config{
 		Cluster: "test", Name: name, Voters: s.voters, Seeds: []string{"nodes:7946"}, Dir: "/data",
 		Certificates: s.certificates, Plaintext: s.certificates == "",
-		Raft: raft.Config{StateMachine: &counter{}}, Logger: slog.New(slog.DiscardHandler), Machine: s.machines[name],
+		Raft: state, Logger: slog.New(slog.DiscardHandler), Machine: s.machines[name],
 	})
 	require.NoError(s.T(), err)
 	s.servers[name] = started

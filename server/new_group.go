@@ -47,11 +47,14 @@ type newGroupGuard struct {
 	transport *tcp.Transport
 	cluster   *gossip.Cluster
 	logger    *slog.Logger
+	ask       dataQuery // set while the node starts
 
 	mu        sync.Mutex
 	searching bool              // guarded by mu
 	others    map[string]string // the values of other nodes, if they are set; guarded by mu
 	lastSeen  time.Time         // when another node last had data, or the start of the node; guarded by mu
+
+	restoreReason string // why the group must not begin from a backup; guarded by mu
 }
 
 // A guardedLog is a log that passes on the decision of a guard to its raft.Node.
@@ -62,6 +65,24 @@ type guardedLog struct {
 
 // NewGroupObstacle returns why this node must not help to start the group, or "".
 func (l guardedLog) NewGroupObstacle() string { return l.guard.obstacle() }
+
+// RestoreObstacle is like NewGroupObstacle, for a node that has only a backup.
+func (l guardedLog) RestoreObstacle() string { return l.guard.restoreObstacle() }
+
+// SetDataQuery gives the guard the function with which the raft.Node asks other nodes.
+func (l guardedLog) SetDataQuery(ask func(ctx context.Context, node, group string) (hasData, onlyBackup bool, err error)) {
+	l.guard.ask = func(ctx context.Context, node, group string) dataKind {
+		switch found, onlyBackup, err := ask(ctx, node, group); {
+		case err != nil:
+			return unknownData
+		case onlyBackup:
+			return backupData
+		case found:
+			return groupData
+		}
+		return noData
+	}
+}
 
 // NoNodeHasData returns raft.Status.NoNodeHasData for a node that is empty itself.
 func (l guardedLog) NoNodeHasData() bool { return l.guard.seesNoData() }

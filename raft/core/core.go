@@ -63,6 +63,8 @@ type Config struct {
 	// reason, a node with an empty log neither campaigns nor votes for another empty node. It still
 	// follows a leader. The function must not block.
 	NewGroupObstacle func() string
+	// RestoreObstacle is like NewGroupObstacle, for nodes that have a backup and no entry after it.
+	RestoreObstacle func() string
 	// BackupChecksum identifies the contents of State.Snapshot if that is a backup, from which the
 	// group was started. It is 0 otherwise. Nodes whose backups differ only in their checksums
 	// refuse each other.

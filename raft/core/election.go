@@ -17,10 +17,13 @@ func (c *Core) mayCampaign() bool {
 
 // newGroupObstacle returns why this node must not help to start the group, or "".
 func (c *Core) newGroupObstacle() string {
-	if c.log.last() > 0 || c.config.NewGroupObstacle == nil {
-		return ""
+	switch last := c.log.last(); {
+	case last == 0 && c.config.NewGroupObstacle != nil:
+		return c.config.NewGroupObstacle()
+	case last == c.log.baseIndex && c.hasOnlyBackup() && c.config.RestoreObstacle != nil:
+		return c.config.RestoreObstacle()
 	}
-	return c.config.NewGroupObstacle()
+	return ""
 }
 
 // startPreVote asks the other voters whether they would vote for this node (section 9.6).
@@ -116,7 +119,7 @@ func (c *Core) hasLiveLeader(m *Message) bool {
 func (c *Core) handleVoteRequest(m *Message) {
 	reply := Message{Kind: MsgVoteReply, To: m.From, ToDisk: m.Disk, Term: c.term, Commit: c.commitIndex}
 	ok := c.isUpToDate(m) && !c.wouldReplaceGroup(m)
-	if m.Index == 0 && c.newGroupObstacle() != "" {
+	if m.Index == c.log.last() && c.newGroupObstacle() != "" {
 		ok = false
 	}
 	switch {

@@ -1,0 +1,87 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/parley-go/parley/internal/wait"
+)
+
+// A backup that was left in the configuration looks like a restore, except that nodes with newer data
+// are running. The gossip value does not tell these from other restored nodes, so the guard asks them.
+
+const (
+	// restartTime is how long a node with newer data still counts after its last answer, because it may
+	// only be restarting.
+	restartTime = 15 * time.Second
+
+	restoreIsSearching = "this node has only a backup, and is still looking for nodes that have newer data of this group"
+)
+
+// guardRestore keeps the obstacle of a restored node up to date, until its group has begun.
+func (g *newGroupGuard) guardRestore(ctx context.Context) {
+	if g.ask(ctx, g.node, g.group) != backupData {
+		g.setRestoreObstacle("") // a backup can now only come from a leader, which has passed its own guard
+		return
+	}
+	if len(g.seeds) > 0 {
+		g.search(ctx)
+	}
+	newer := map[string]time.Time{} // when each node last had more than a backup
+	for g.ask(ctx, g.node, g.group) == backupData {
+		announced, empty := g.runningNodes()
+		found := g.ask.survey(ctx, announced, g.group)[0]
+		maps.DeleteFunc(newer, func(name string, seen time.Time) bool {
+			return time.Since(seen) >= restartTime || slices.Contains(empty, name) || slices.Contains(found[backupData], name)
+		})
+		for _, name := range found[groupData] {
+			newer[name] = time.Now()
+		}
+		unclear := slices.Concat(found[unknownData], found[noData]) // the latter have not loaded what they announce
+		g.setRestoreObstacle(describeRestoreObstacle(slices.Sorted(maps.Keys(newer)), unclear))
+		if !wait.Slept(ctx, dataPoll) {
+			return
+		}
+	}
+}
+
+// runningNodes returns the other members of the cluster: those that may have data, and those that have none.
+func (g *newGroupGuard) runningNodes() (announced, empty []string) {
+	for member := range g.cluster.Members() {
+		switch {
+		case member.Name == g.node:
+		case member.Value(valuePrefix+g.group) == "":
+			empty = append(empty, member.Name)
+		default:
+			announced = append(announced, member.Name)
+		}
+	}
+	return announced, empty
+}
+
+func (g *newGroupGuard) setRestoreObstacle(reason string) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	g.restoreReason = reason
+}
+
+func (g *newGroupGuard) restoreObstacle() string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.restoreReason
+}
+
+func describeRestoreObstacle(newer, unclear []string) string {
+	switch {
+	case len(newer) > 0:
+		return fmt.Sprintf("the nodes %q have data of this group, so this node starts no new one from its backup; "+
+			"to keep their data, start this node with an empty storage and without the backup; "+
+			"to go back to the backup, stop them, and move their directories away", newer)
+	case len(unclear) > 0:
+		return fmt.Sprintf("this node has only a backup, and the nodes %q have not told it yet whether they have newer data of this group", unclear)
+	}
+	return ""
+}

@@ -1,0 +1,77 @@
+package server_test
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft"
+)
+
+var abc, abcde = []string{"a", "b", "c"}, []string{"a", "b", "c", "d", "e"}
+
+func (s *site) backUp(node *raft.Node) []byte {
+	var backup bytes.Buffer
+	require.NoError(s.T(), node.Barrier(s.within(time.Minute)))
+	require.NoError(s.T(), node.Backup(s.within(time.Minute), &backup))
+	return backup.Bytes()
+}
+
+// count proposes a command, and returns the number of commands that the group then has.
+func (s *site) count(node *raft.Node, limit time.Duration) string {
+	s.T().Helper()
+	require.NoError(s.T(), node.Ready(s.within(limit)))
+	count, err := node.Propose(s.within(limit), nil)
+	require.NoError(s.T(), err)
+	return string(count)
+}
+
+func TestLeftoverBackupStartsNoGroupBesideNewerData(t *testing.T) {
+	for name, test := range map[string]struct{ voters, more, lost []string }{
+		"on a later member": {abc, []string{"e"}, abc},
+		"on a first voter":  {abcde, nil, abcde[:4]},
+		"of a single voter": {abc[:1], []string{"e"}, abc[:1]},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 1, test.voters, test.more, func(t *testing.T, s *site) {
+				s.backup = s.backUp(s.servers["a"].Node)
+				require.Equal(t, "2", s.count(s.servers["e"].Node, time.Minute))
+				requireWaiting := func() {
+					time.Sleep(8 * time.Second)
+					for _, name := range test.lost {
+						require.Regexp(t, `the nodes \["e"\] have data.*without the backup`, s.servers[name].Node.Status().NoLeaderReason)
+					}
+				}
+				s.loseDisks(test.lost...)
+				requireWaiting()
+
+				s.crash("a") // its backup is on the disk now
+				s.start("a")
+				requireWaiting()
+
+				require.NoError(t, s.servers["e"].Close())
+				requireWaiting() // it may only be restarting
+				require.Equal(t, "2", s.count(s.servers["a"].Node, 15*time.Second))
+			})
+		})
+	}
+}
+
+func TestRestoredNodesMayStartLate(t *testing.T) {
+	simulate(t, 1, abcde, nil, func(t *testing.T, s *site) {
+		s.backup = s.backUp(s.servers["a"].Node)
+		for _, name := range abcde {
+			s.crash(name)
+			s.Wipe(name)
+		}
+		for _, name := range abcde[:4] {
+			time.Sleep(3 * time.Second)
+			s.start(name)
+		}
+		require.Equal(t, "2", s.count(s.servers["a"].Node, 15*time.Second))
+		s.start("e")
+		require.Equal(t, "3", s.count(s.servers["e"].Node, 5*time.Second))
+	})
+}
