@@ -46,12 +46,9 @@ func (s store) ready() error {
 	if err := s[0].Put(firstKey, string(randomBytes(smallSize))); err != nil {
 		return err
 	}
-	const unbatchedSize = 1100 // kv would put smaller writes into one entry, and open only one session
 	var writes errgroup.Group
 	for _, c := range s {
-		for range 16 {
-			writes.Go(write(c, unbatchedSize))
-		}
+		writes.Go(write(c, smallSize))
 	}
 	return writes.Wait()
 }

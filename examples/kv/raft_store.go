@@ -27,7 +27,8 @@ type raftStore struct {
 	batcher batcher
 
 	// sessions are shared by all commands. nil stands for one that must be opened.
-	sessions chan *raft.Session
+	sessions   chan *raft.Session
+	hasWritten atomic.Bool
 
 	ready      atomic.Bool // the node has caught up after its start
 	cancel     context.CancelFunc
@@ -175,8 +176,22 @@ func (s *raftStore) Keys(ctx context.Context, _ string, from uint64, count int) 
 // IsAtomic reports true.
 func (s *raftStore) IsAtomic() bool { return true }
 
-// session returns the next session, and opens it if necessary.
-func (s *raftStore) session(ctx context.Context) (session *raft.Session, err error) {
+// session returns a session for a write. The first write opens all of them at the same time, so that
+// only it takes an extra round trip.
+func (s *raftStore) session(ctx context.Context) (*raft.Session, error) {
+	if s.hasWritten.Swap(true) {
+		return s.nextSession(ctx)
+	}
+	var others sync.WaitGroup
+	defer others.Wait()
+	for range sessionCount - 1 {
+		others.Go(func() { _, _ = s.nextSession(ctx) }) // a later write tries again
+	}
+	return s.nextSession(ctx)
+}
+
+// nextSession returns the sessions in turn, and opens them if necessary.
+func (s *raftStore) nextSession(ctx context.Context) (session *raft.Session, err error) {
 	select {
 	case session = <-s.sessions:
 	case <-ctx.Done():

@@ -198,6 +198,17 @@ func TestRaftInfo(t *testing.T) {
 	}
 }
 
+func TestOnlyTheFirstWriteOpensSessions(t *testing.T) {
+	c := startRaftCluster(t, "a")
+	node := c.nodes["a"].store.(*raftStore).node
+	c.execute(t.Context(), "a", "SET", "key", "first")
+	before := node.Status().Last
+	for range sessionCount {
+		c.execute(t.Context(), "a", "SET", "key", "later")
+	}
+	require.Equal(t, before+sessionCount, node.Status().Last)
+}
+
 func TestExpiredSessionIsReplaced(t *testing.T) {
 	c := startRaftCluster(t, "a")
 	s := c.nodes["a"].store.(*raftStore)
