@@ -66,8 +66,8 @@ func (c column) title() string {
 	return c.impl
 }
 
-// unitsOf lists the units that have a row. If a rate was measured, these are the rates and the 99th
-// percentile. Otherwise they are all but those of allocations.
+// unitsOf lists the units that have a row. If a rate was measured, these are the rates, the memory and
+// the 99th percentile. Otherwise they are all but those of allocations.
 func unitsOf(results []result) []string {
 	var units []string
 	for _, r := range results {
@@ -79,10 +79,8 @@ func unitsOf(results []result) []string {
 	if len(rates) == 0 {
 		return slices.DeleteFunc(units, func(unit string) bool { return unit == "B/op" || unit == "allocs/op" })
 	}
-	if slices.Contains(units, p99) {
-		return append(rates, p99)
-	}
-	return rates
+	others := slices.DeleteFunc(units, func(unit string) bool { return unit != p99 && !strings.HasPrefix(unit, "MiB-") })
+	return append(rates, others...)
 }
 
 // A row shows one unit of the results that have the same parameters.

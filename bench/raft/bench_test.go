@@ -130,7 +130,7 @@ func propose(b *testing.B, i impl, disk bool, size, callers int) {
 
 // proposeFor runs the callers for a time. It returns the latencies of all commands, and how many
 // commands were applied within that time.
-func proposeFor(b *testing.B, c cluster, runTime time.Duration, size, callers int) (latencies []time.Duration, applied int) {
+func proposeFor(b *testing.B, c proposer, runTime time.Duration, size, callers int) (latencies []time.Duration, applied int) {
 	ctx, cancel := context.WithTimeout(b.Context(), 5*time.Minute)
 	defer cancel()
 	end := time.Now().Add(runTime)

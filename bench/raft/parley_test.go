@@ -2,17 +2,21 @@ package raft_test
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"path/filepath"
 	"sync/atomic"
+	"testing"
 	"time"
+
+	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/wal"
 	"github.com/parley-go/parley/transport/mem"
 )
 
-// pmachine is machine as a raft.StateMachine. No implementation takes snapshots.
+// pmachine is machine as a raft.StateMachine. Its snapshots are empty, as for the other implementations.
 type pmachine struct{ machine }
 
 func (m *pmachine) Apply(commands []raft.Command) error {
@@ -69,6 +73,38 @@ func startParley(s settings) (cluster, error) {
 		go c.follow(n) // until n is closed
 	}
 	return c, nil
+}
+
+func startParleyGroups(b *testing.B, dir string, count int) (all groups) {
+	clusters := make([]parleyCluster, count)
+	network := mem.NewNetwork()
+	names := []string{"a", "b", "c"}
+	for _, name := range names {
+		t, err := network.Join(name)
+		require.NoError(b, err)
+		host, err := raft.NewHost(raft.HostConfig{Transport: t})
+		require.NoError(b, err)
+		b.Cleanup(func() { host.Close() })
+		for i := range clusters {
+			group := fmt.Sprint("group-", i)
+			log, err := wal.Open(filepath.Join(dir, name, group), wal.Config{SegmentSize: groupSegmentSize})
+			require.NoError(b, err)
+			node, err := host.Start(raft.Config{
+				Group: group, Storage: log, StateMachine: &pmachine{}, Voters: names,
+				Heartbeat: groupHeartbeat, Election: groupElection,
+				SnapshotEntries: groupSnapshotEntries, KeepEntries: groupKeepEntries,
+			})
+			require.NoError(b, err)
+			clusters[i].nodes = append(clusters[i].nodes, &pnode{Node: node, transport: t, log: log})
+		}
+	}
+	for i := range clusters {
+		c := &clusters[i]
+		b.Cleanup(c.Close)
+		go c.follow(c.nodes[0]) // until the node is closed
+		all = append(all, c)
+	}
+	return all
 }
 
 // Propose proposes on the leader, as for the other implementations.
