@@ -41,3 +41,21 @@ func TestRestoredNodeFollowsOnlyALogThatContinuesItsBackup(t *testing.T) {
 		})
 	}
 }
+
+func TestRestoredNodeThatWaitsIsNotTakenForAnotherGroup(t *testing.T) {
+	backup := State{Snapshot: SnapshotInfo{Index: restoredIndex + 20, Term: 3, Membership: Membership{Voters: abc}}}
+	candidate := startTestNode(t, testConfig, backup)
+	candidate.passElectionTimeout()
+	requests := candidate.sent
+	require.Len(t, requests, 2)
+	for _, request := range requests {
+		config := testConfig
+		config.ID = request.To
+		config.RestoreObstacle = func() string { return "still looking" }
+		reply := startTestNode(t, config, backup).reply(request)
+		require.True(t, reply.Reject)
+		candidate.receive(reply)
+	}
+	candidate.passElectionTimeout()
+	require.Empty(t, candidate.NoLeaderReason())
+}

@@ -121,6 +121,7 @@ func (c *Core) handleVoteRequest(m *Message) {
 	ok := c.isUpToDate(m) && !c.wouldReplaceGroup(m)
 	if m.Index == c.log.last() && c.newGroupObstacle() != "" {
 		ok = false
+		reply.Commit = 0 // a restored candidate takes a refusal with committed entries for that of another group
 	}
 	switch {
 	case m.Kind == MsgPreVote:
