@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 var abc, abcde = []string{"a", "b", "c"}, []string{"a", "b", "c", "d", "e"}
@@ -60,18 +61,20 @@ func TestLeftoverBackupStartsNoGroupBesideNewerData(t *testing.T) {
 }
 
 func TestRestoredNodesMayStartLate(t *testing.T) {
-	simulate(t, 1, abcde, nil, func(t *testing.T, s *site) {
-		s.backup = s.backUp(s.servers["a"].Node)
-		for _, name := range abcde {
-			s.crash(name)
-			s.Wipe(name)
-		}
-		for _, name := range abcde[:4] {
-			time.Sleep(3 * time.Second)
-			s.start(name)
-		}
-		require.Equal(t, "2", s.count(s.servers["a"].Node, 15*time.Second))
-		s.start("e")
-		require.Equal(t, "3", s.count(s.servers["e"].Node, 5*time.Second))
+	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
+		simulate(t, seed, abcde, nil, func(t *testing.T, s *site) {
+			s.backup = s.backUp(s.servers["a"].Node)
+			for _, name := range abcde {
+				s.crash(name)
+				s.Wipe(name)
+			}
+			for _, name := range abcde[:4] {
+				time.Sleep(3 * time.Second)
+				s.start(name)
+			}
+			require.Equal(t, "2", s.count(s.servers["a"].Node, 15*time.Second))
+			s.start("e")
+			require.Equal(t, "3", s.count(s.servers["e"].Node, 5*time.Second))
+		})
 	})
 }
