@@ -122,7 +122,7 @@ func (s *Store[S]) copyRange(ctx context.Context, with *session, r nameRange) er
 		for v := range s.compactEach(ours[:min(len(ours), with.listLimit(maxHashes))]) {
 			hashes = append(hashes, v.hash)
 		}
-		found, err := s.ask(ctx, with, request{kind: askValues, names: r, hashes: hashes, pieces: with.peer.link.estimate().batchPieces()})
+		found, err := s.askForBatch(ctx, with, request{kind: askValues, names: r, hashes: hashes, pieces: with.peer.link.estimate().batchPieces()})
 		if err != nil {
 			return err
 		}

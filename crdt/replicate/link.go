@@ -67,6 +67,12 @@ func (l *link) noteResponse(kind requestKind, took time.Duration, bytes int) {
 	}
 }
 
+func (l *link) noteBatch(hasArrived bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.window.noteBatch(hasArrived)
+}
+
 // admit waits for room in the window. While a shrunken window drains, it still admits a piece now and
 // then, so that the peer keeps the reply.
 func (l *link) admit(ctx context.Context) (*flight, error) {

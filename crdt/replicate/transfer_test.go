@@ -1,8 +1,10 @@
 package replicate_test
 
 import (
+	"context"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -156,6 +158,32 @@ func TestLostPiecesAreFetchedAgain(t *testing.T) {
 		c.write("", 3, 700_000)
 		c.requireArrival(15 * time.Second)
 	})
+}
+
+// A breakingTransport loses its connection during every tenth call.
+type breakingTransport struct {
+	transport.Transport
+	calls atomic.Int64
+}
+
+func (b *breakingTransport) Call(ctx context.Context, to, service string, body []byte) ([]byte, error) {
+	if b.calls.Add(1)%10 == 0 {
+		return nil, transport.ErrUnreachable
+	}
+	return b.Transport.Call(ctx, to, service, body)
+}
+
+func TestCopyAdvancesOnALinkThatOftenBreaks(t *testing.T) {
+	for _, historyBytes := range []int{0, 1 << 10} {
+		runTexts(t, sim.Config{Faults: farLink(hundredMbit)}, historyBytes, func(c texts) {
+			c.crash("b")
+			c.write("", 60, 20_000)
+			c.sleep(time.Second)
+			c.startOn(&breakingTransport{Transport: c.Restart("b", nil)})
+			c.NoError(c.nodes["b"].Ready(c.within(time.Minute)))
+			c.requireEqualBytes("a", "b")
+		})
+	}
 }
 
 func TestAnnouncedDeltaComesFromAThirdNodeIfItsWriterDoesNotAnswer(t *testing.T) {

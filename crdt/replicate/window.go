@@ -21,6 +21,8 @@ type window struct {
 	limit   int // of the ceiling
 	ceiling int // falls when the transport has no room for more calls
 
+	batchLimit int // in pieces; falls when a batch is lost
+
 	roundTrips []time.Duration // the latest ones; only appended to, so that a copy can read them
 	arrivals   []arrival       // of the last round trip
 	pieceTime  time.Duration   // that the last piece took beyond the round trip
@@ -31,7 +33,9 @@ type arrival struct {
 	bytes int
 }
 
-func newWindow(limit int) window { return window{size: 1, limit: limit, ceiling: limit} }
+func newWindow(limit int) window {
+	return window{size: 1, limit: limit, ceiling: limit, batchLimit: maxBatchPieces}
+}
 
 func (w window) roundTrip() time.Duration {
 	if len(w.roundTrips) == 0 {
@@ -81,8 +85,18 @@ func (w *window) noteOverflow() {
 	w.ceiling = w.size
 }
 
+// noteBatch begins again with one piece after a failure. A batch counts only as a whole, so a link that
+// often breaks might never deliver a large one.
+func (w *window) noteBatch(hasArrived bool) {
+	if hasArrived {
+		w.batchLimit = min(2*w.batchLimit, maxBatchPieces)
+	} else {
+		w.batchLimit = 1
+	}
+}
+
 // batchPieces returns the size of a batch beside which the round trip of its request costs little.
-func (w window) batchPieces() int { return min(1+8*(w.size-1), maxBatchPieces) }
+func (w window) batchPieces() int { return min(1+8*(w.size-1), w.batchLimit) }
 
 // timeout returns the least time that a call gets. Six round trips allow for the dial of a connection.
 func (w window) timeout(kind requestKind) time.Duration {
