@@ -34,9 +34,9 @@ import (
 // kgo.WithContext, kgo.SessionTimeout, kgo.HeartbeatInterval and kgo.RebalanceTimeout. It fetches
 // less than kgo.FetchMaxBytes allows if its [MemoryBudget] requires that. kgo.FetchMaxWait is at most
 // 500 ms. That is also its default, or 50 ms if all brokers confirm Kafka 3.9 or later at the start,
-// or with a kgo.HookNewClient or kgo.HookClientClosed.
-// Consume ignores kgo.ConsumePreferringLagFn, because a backlog would
-// then fill each response, and the records of the other partitions would wait for its end.
+// and opts have no kgo.HookNewClient, kgo.HookClientClosed or sasl.ClosingMechanism. Consume ignores
+// kgo.ConsumePreferringLagFn, because a backlog would then fill each response, and the records of the
+// other partitions would wait for its end.
 func Consume(ctx context.Context, topic string, group pubsub.Group, handle pubsub.Handler, opts ...kgo.Opt) error {
 	s, err := newSettings(topic, group, handle, opts)
 	if err != nil {

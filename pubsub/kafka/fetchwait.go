@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl"
 
 	"github.com/parley-go/parley/internal/contexterror"
 )
@@ -31,10 +33,21 @@ const (
 // errNeedsLongWait ends a member before it joins the group, so that one with maxFetchWait follows.
 var errNeedsLongWait = errors.New("not all brokers have confirmed the API versions of Kafka 3.9")
 
-// checkFetchWait returns errNeedsLongWait unless a wait is chosen, all brokers allow the short one,
-// or a hook tracks the client.
+// newClient returns a client with the chosen wait. Without one, it tries the short wait only if another
+// client can follow. Options are opaque, so that takes a first client, which has not connected yet.
+func (m *member) newClient(ctx context.Context) (*kgo.Client, error) {
+	hasPartitions := func() bool { return len(m.window.partitionIDs()) > 0 }
+	client, err := newRetryingClient(m.clientOptions(ctx, cmp.Or(m.fetchWait, maxFetchWait)), hasPartitions)
+	if err != nil || m.fetchWait != 0 || !canReplace(client) {
+		return client, err
+	}
+	client.Close()
+	return newRetryingClient(m.clientOptions(ctx, shortFetchWait), hasPartitions)
+}
+
+// checkFetchWait returns errNeedsLongWait if the client tries the short wait, and not all brokers allow it.
 func (m *member) checkFetchWait() error {
-	if m.fetchWait != 0 {
+	if m.fetchWait != 0 || !canReplace(m.client) {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(m.stopping, versionsTimeout)
@@ -52,16 +65,22 @@ func (m *member) checkFetchWait() error {
 	if len(allowed) > 0 && !slices.Contains(allowed, false) {
 		return nil
 	}
-	hooks, _ := m.client.OptValue(kgo.WithHooks).([]kgo.Hook)
-	if !slices.ContainsFunc(hooks, tracksClient) {
-		return errNeedsLongWait
-	}
-	m.Logger.WarnContext(ctx, "kafka: keeping the short wait for fetches because of a hook: with tiered storage, set kgo.FetchMaxWait to 500 ms", "reason", errNeedsLongWait)
-	return nil
+	return errNeedsLongWait
 }
 
-// tracksClient reports whether a hook of the caller would notice that the client is replaced. One
-// that registers metrics may then panic.
+// canReplace reports whether the options of the caller still work after a client is closed. A hook
+// that registers metrics may panic for a second client, and a login to Kerberos may end with the first.
+func canReplace(client *kgo.Client) bool {
+	hooks, _ := client.OptValue(kgo.WithHooks).([]kgo.Hook)
+	mechanisms, _ := client.OptValue(kgo.SASL).([]sasl.Mechanism)
+	return !slices.ContainsFunc(hooks, tracksClient) && !slices.ContainsFunc(mechanisms, endsWithClient)
+}
+
+func endsWithClient(mechanism sasl.Mechanism) bool {
+	_, isClosing := mechanism.(sasl.ClosingMechanism)
+	return isClosing
+}
+
 func tracksClient(hook kgo.Hook) bool {
 	switch hook.(type) {
 	case *retryingDialer:

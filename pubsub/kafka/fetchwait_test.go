@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"context"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -10,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/kversion"
+	"github.com/twmb/franz-go/pkg/sasl"
+	"github.com/twmb/franz-go/pkg/sasl/plain"
 
 	"github.com/parley-go/parley/pubsub"
 )
@@ -88,10 +92,36 @@ func TestOneSilentBrokerKeepsTheFetchWaitLong(t *testing.T) {
 	})
 }
 
-func TestHooksSeeOneClientOnOldBrokers(t *testing.T) {
+func TestHooksSeeOneClientWithTheLongWaitOnOldBrokers(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		var clients clientCounter
-		require.Equal(t, shortFetchWait, c.fetchWaitWith(kgo.WithHooks(&clients)))
+		require.Equal(t, maxFetchWait, c.fetchWaitWith(kgo.WithHooks(&clients)))
 		require.EqualValues(t, 1, clients)
 	}, kfake.MaxVersions(kversion.V3_7_0()))
+}
+
+// A closingLogin ends with its client, as a login to Kerberos can.
+type closingLogin struct {
+	sasl.Mechanism
+	isClosed atomic.Bool
+}
+
+func (l *closingLogin) Close() { l.isClosed.Store(true) }
+
+func (l *closingLogin) Authenticate(ctx context.Context, host string) (sasl.Session, []byte, error) {
+	if l.isClosed.Load() {
+		return nil, nil, errors.New("the login is closed")
+	}
+	return l.Mechanism.Authenticate(ctx, host)
+}
+
+func TestALoginThatEndsWithItsClientWorksOnOldBrokers(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		login := plain.Auth{User: "admin", Pass: "secret"}.AsMechanism()
+		require.NoError(t, c.client(kgo.SASL(login)).ProduceSync(t.Context(), numbered(0, 1, 1)...).FirstErr())
+		p := c.startWithDefaults(pubsub.Group{}, nil, kgo.SASL(&closingLogin{Mechanism: login}))
+		settle()
+		require.NoError(t, p.Err())
+		require.Equal(t, []int{0}, p.numbers())
+	}, kfake.MaxVersions(kversion.V3_7_0()), kfake.EnableSASL(), kfake.Superuser("PLAIN", "admin", "secret"))
 }

@@ -64,7 +64,7 @@ func runMember(ctx context.Context, s settings) error {
 	clientCtx, cancelClient := context.WithCancel(context.WithoutCancel(ctx))
 	defer cancelClient()
 	var err error
-	m.client, err = newRetryingClient(m.clientOptions(clientCtx), func() bool { return len(m.window.partitionIDs()) > 0 })
+	m.client, err = m.newClient(clientCtx)
 	if err != nil {
 		return fmt.Errorf("%w: options: %w", pubsub.ErrInvalid, err)
 	}

@@ -100,7 +100,7 @@ func checkOptions(opts []kgo.Opt) (fetchWait time.Duration, _ error) {
 
 // clientOptions returns the options of the caller between those that they may replace, and those
 // that the guarantees depend on. The client ends with ctx.
-func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
+func (m *member) clientOptions(ctx context.Context, fetchWait time.Duration) []kgo.Opt {
 	defaults := []kgo.Opt{
 		kgo.RequestRetries(1000), // so that heartbeats are retried for a whole session
 		kgo.ProducerLinger(0),
@@ -114,7 +114,7 @@ func (m *member) clientOptions(ctx context.Context) []kgo.Opt {
 		kgo.SessionTimeout(m.session()),
 		kgo.HeartbeatInterval(time.Second),
 		kgo.RebalanceTimeout(m.session() + min(m.Grace, 24*time.Hour) + time.Minute),
-		kgo.FetchMaxWait(min(cmp.Or(m.fetchWait, shortFetchWait), maxFetchWait)),
+		kgo.FetchMaxWait(min(fetchWait, maxFetchWait)),
 		kgo.ConsumePreferringLagFn(nil),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.KeepControlRecords(), // a commit must pass the marker at the end of a transaction
