@@ -23,23 +23,27 @@ type bulkJob struct {
 	order   parallel.Order
 	timeout time.Duration // of one operation
 	window  int
+	bytes   int // limits a window, because it may have grown with much smaller values
 	// latency is the part of an operation that no window can shorten. It is the time of the fastest
 	// operation in a full window, and at most a third of the timeout.
 	latency time.Duration
 }
 
 func (n *node) newBulkJob() *bulkJob {
-	return &bulkJob{order: n.order, timeout: n.config.Timeout, window: firstBulkWindow, latency: n.config.Timeout / 3}
+	timeout := n.config.Timeout
+	return &bulkJob{order: n.order, timeout: timeout, window: firstBulkWindow, bytes: firstBulkWindow * MaxValue, latency: timeout / 3}
 }
 
-// run calls operation with 0 to n-1, until it has succeeded for each.
-func (b *bulkJob) run(ctx context.Context, n int, operation func(i int) error) error {
-	open := make([]int, n)
+// run calls operation with 0 to n-1, until it has succeeded for each. sizes has the bytes of the n
+// values, or zeros if they are unknown.
+func (b *bulkJob) run(ctx context.Context, sizes []int, operation func(i int) error) error {
+	open := make([]int, len(sizes))
 	for i := range open {
 		open[i] = i
 	}
 	lastSuccess := time.Now()
 	for len(open) > 0 {
+		bytes := b.fitWindow(open, sizes)
 		tried := open[:min(b.window, len(open))]
 		times := make([]time.Duration, len(tried))
 		failed, cause, err := b.try(ctx, tried, times, operation)
@@ -51,7 +55,7 @@ func (b *bulkJob) run(ctx context.Context, n int, operation func(i int) error) e
 			lastSuccess = time.Now()
 		}
 		if len(failed) == 0 {
-			b.adaptWindow(times)
+			b.adaptWindow(times, bytes)
 			continue
 		}
 		if limit := repeatLimit(cause); time.Since(lastSuccess) >= limit {
@@ -63,6 +67,18 @@ func (b *bulkJob) run(ctx context.Context, n int, operation func(i int) error) e
 		}
 	}
 	return nil
+}
+
+// fitWindow narrows the window until its values fit, and returns their bytes.
+func (b *bulkJob) fitWindow(open, sizes []int) (bytes int) {
+	for n, i := range open[:min(b.window, len(open))] {
+		if bytes+sizes[i] > b.bytes {
+			b.window = n
+			break
+		}
+		bytes += sizes[i]
+	}
+	return bytes
 }
 
 // repeatLimit returns for how long a job repeats an operation that has failed with cause. The limit is
@@ -108,7 +124,7 @@ func (b *bulkJob) try(ctx context.Context, indexes []int, times []time.Duration,
 
 // adaptWindow is told how long some operations took that have all succeeded. Other callers share
 // the links, and must not get timeouts.
-func (b *bulkJob) adaptWindow(times []time.Duration) {
+func (b *bulkJob) adaptWindow(times []time.Duration, bytes int) {
 	if len(times) < b.window {
 		return
 	}
@@ -116,6 +132,7 @@ func (b *bulkJob) adaptWindow(times []time.Duration) {
 	switch waited, spare := slices.Max(times)-b.latency, b.timeout-b.latency; {
 	case waited < spare/4:
 		b.window = min(2*b.window, maxBatch)
+		b.bytes = max(b.bytes, 2*bytes)
 	case waited > spare/2:
 		b.window = max(b.window/2, 1)
 	}

@@ -3,6 +3,7 @@ package quorum_test
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"testing"
 	"time"
 
@@ -33,6 +34,32 @@ func TestImportWidensItsWindowOnALongLink(t *testing.T) {
 		_, err = a.Import(t.Context(), &export)
 		require.NoError(t, err)
 		require.Less(t, time.Since(began), 10*farRoundTrip)
+	})
+}
+
+// An export is sorted by key, so large values can follow many small ones.
+func TestImportLeavesRoomWhenItsValuesGrow(t *testing.T) {
+	onSimulatedCluster(t, func(w *sim.World, a *quorum.Store) {
+		t := w.T()
+		putValues(t, a, 256, 100)
+		for i := range 100 {
+			_, err := a.Put(t.Context(), fmt.Sprint("photo-", i), make([]byte, 50_000), quorum.Version{})
+			require.NoError(t, err)
+		}
+		var export bytes.Buffer
+		_, err := a.Export(t.Context(), &export)
+		require.NoError(t, err)
+		setLinksOfA(w, farLink(10))
+		imported := make(chan error, 1)
+		go func() {
+			_, err := a.Import(t.Context(), &export)
+			imported <- err
+		}()
+		for len(imported) == 0 {
+			_, err := a.Put(t.Context(), "other", nil, quorum.Version{})
+			require.NoError(t, err)
+		}
+		require.NoError(t, <-imported)
 	})
 }
 
