@@ -30,6 +30,7 @@ type longLink struct {
 	isOld       bool                // the server knows only version 2
 	downgradeAt time.Time           // if set, it does so from then on
 	loses       func(size int) bool // decides for each response
+	maxMessage  int                 // limits responses, if set
 
 	mu                       sync.Mutex
 	busyUntil                time.Time
@@ -43,6 +44,9 @@ func (l *longLink) Call(ctx context.Context, _, _ string, data []byte) ([]byte, 
 		return nil, err
 	}
 	encoded := l.answer(ctx, data)
+	if l.maxMessage > 0 && len(encoded) > l.maxMessage {
+		return nil, transport.ErrTooLarge
+	}
 	return encoded, cmp.Or(ctx.Err(), l.wait(ctx, l.delay(len(encoded)), nil, nil))
 }
 
@@ -256,6 +260,24 @@ func TestFarReaderAdaptsToLargerMessages(t *testing.T) {
 	const large = 60
 	l.run(t, append(times(400, 2000), times(large, 200_000)...), func(t *testing.T, c *Client) {
 		require.Less(t, readAll(t, c, 400+large), large/2*l.roundTrip, "two of them make a page")
+	})
+}
+
+// The reader has caught up when three messages arrive, which are too large for one response.
+func TestReaderAsksForLessIfTheTransportRefusesARange(t *testing.T) {
+	l := &longLink{roundTrip: 10 * time.Millisecond, mbit: 1000, maxMessage: 512 << 10}
+	l.run(t, times(10, 190_000), func(t *testing.T, c *Client) {
+		for m, err := range c.Follow(t.Context(), "t", Oldest) {
+			require.NoError(t, err)
+			switch m.Offset {
+			case 10:
+				for range 3 {
+					l.fill(190_000)
+				}
+			case 13:
+				return
+			}
+		}
 	})
 }
 
