@@ -100,3 +100,10 @@ func TestConsumersThatShareALinkMakeProgress(t *testing.T) {
 		require.NoError(c.t, within(time.Minute, func(ctx context.Context) error { return consume(ctx, client, 8, 1, 20) }))
 	})
 }
+
+// One page takes slightly longer than the round trip. With one page at a time, the consumer is hardly
+// faster than the load, and keeps the backlog of its first dial.
+func TestConsumerCatchesUpIfAPageTakesOneRoundTrip(t *testing.T) {
+	i := slices.IndexFunc(protocols, func(p protocol) bool { return p.name == "log-consume" })
+	runCell(t, "", protocols[i], 26_696, link{187 * ms, 10})
+}

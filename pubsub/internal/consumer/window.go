@@ -16,7 +16,7 @@ const (
 )
 
 // A window decides how many pages a consumer gets in one round trip. For each page, the consumer
-// sends a copy of its request. The window grows while the distance takes more time than the bytes.
+// sends a copy of its request. The window grows until the bytes take 60% of the time of a request.
 type window struct {
 	pages    int
 	messages int           // limits Request.Room on a link that is too slow for a whole page
@@ -45,7 +45,7 @@ func (w *window) update(pages, bytes int, took, limit time.Duration) {
 		pages = 1
 	case took > min(4*w.shortest, limit):
 		pages /= 2
-	case took < min(2*w.shortest, limit/2):
+	case took < min(w.shortest*5/2, limit/2): // twice the bytes then stay below the bound above
 		pages *= 2
 	}
 	w.pages = min(pages, 2*bytes/PageBytes+1, maxPages)
