@@ -23,15 +23,14 @@ type bulkJob struct {
 	order   parallel.Order
 	timeout time.Duration // of one operation
 	window  int
-	bytes   int // limits a window, because it may have grown with much smaller values
+	bytes   int // limits a window above firstBulkWindow, because it may have grown with much smaller values
 	// latency is the part of an operation that no window can shorten. It is the time of the fastest
 	// operation in a full window, and at most a third of the timeout.
 	latency time.Duration
 }
 
 func (n *node) newBulkJob() *bulkJob {
-	timeout := n.config.Timeout
-	return &bulkJob{order: n.order, timeout: timeout, window: firstBulkWindow, bytes: firstBulkWindow * MaxValue, latency: timeout / 3}
+	return &bulkJob{order: n.order, timeout: n.config.Timeout, window: firstBulkWindow, latency: n.config.Timeout / 3}
 }
 
 // run calls operation with 0 to n-1, until it has succeeded for each. sizes has the bytes of the n
@@ -72,7 +71,7 @@ func (b *bulkJob) run(ctx context.Context, sizes []int, operation func(i int) er
 // fitWindow narrows the window until its values fit, and returns their bytes.
 func (b *bulkJob) fitWindow(open, sizes []int) (bytes int) {
 	for n, i := range open[:min(b.window, len(open))] {
-		if bytes+sizes[i] > b.bytes {
+		if n >= firstBulkWindow && bytes+sizes[i] > b.bytes {
 			b.window = n
 			break
 		}

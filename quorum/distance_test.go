@@ -39,17 +39,22 @@ func TestImportWidensItsWindowOnALongLink(t *testing.T) {
 
 // An export is sorted by key, so large values can follow many small ones.
 func TestImportLeavesRoomWhenItsValuesGrow(t *testing.T) {
+	t.Run("10 Mbit", func(t *testing.T) { putDuringImport(t, 10, 50_000) })
+	t.Run("2 Mbit", func(t *testing.T) { putDuringImport(t, 2, 10_000) })
+}
+
+func putDuringImport(t *testing.T, mbit int64, largeSize int) {
 	onSimulatedCluster(t, func(w *sim.World, a *quorum.Store) {
 		t := w.T()
 		putValues(t, a, 256, 100)
 		for i := range 100 {
-			_, err := a.Put(t.Context(), fmt.Sprint("photo-", i), make([]byte, 50_000), quorum.Version{})
+			_, err := a.Put(t.Context(), fmt.Sprint("photo-", i), make([]byte, largeSize), quorum.Version{})
 			require.NoError(t, err)
 		}
 		var export bytes.Buffer
 		_, err := a.Export(t.Context(), &export)
 		require.NoError(t, err)
-		setLinksOfA(w, farLink(10))
+		setLinksOfA(w, farLink(mbit))
 		imported := make(chan error, 1)
 		go func() {
 			_, err := a.Import(t.Context(), &export)
