@@ -88,7 +88,7 @@ func (g Gradient) newController() controller { return &gradient{config: g} }
 
 type gradient struct {
 	config     Gradient
-	baseline   float64       // the mean latency without a queue, in nanoseconds; 0 before the first window
+	baseline   float64       // the mean latency without a queue, in nanoseconds; 0 until a window has one
 	measuredAt time.Duration // when the baseline was measured
 
 	// The first window gives a first baseline. If the service had a queue already, that
@@ -146,7 +146,10 @@ func (g *gradient) nextLimit(limit float64, s sample) float64 {
 	if idle {
 		return limit * overloadCut
 	}
-	latencyCut := min(1, max(0.5, g.config.Tolerance*g.baseline/latency))
+	latencyCut := 1.0
+	if latency > 0 { // calls within one tick of the clock take 0 ns
+		latencyCut = min(1, max(0.5, g.config.Tolerance*g.baseline/latency))
+	}
 	switch {
 	case latencyCut == 1:
 		g.limitBeforeShrink = 0
