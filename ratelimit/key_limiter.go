@@ -75,7 +75,8 @@ func (s *shard[K]) removeUnusedLimiter(now int64, key K) {
 		s.setEvictedTAT(key, tat)
 		return
 	}
-	s.maxMissingTicks = max(s.maxMissingTicks, tat-tick)
+	s.maxMissingTicks = max(s.maxMissing(tick), tat-tick)
+	s.inheritedTAT = max(s.inheritedTAT, tat)
 	s.makeRoom(tick)
 	s.tats[key] = tat
 }

@@ -79,7 +79,7 @@ func NewKeyed[K comparable](config KeyedConfig) (*Keyed[K], error) {
 	n := max(1, min(maxShards, 1<<bits.Len(uint(config.MaxKeys/keysPerShard))/2))
 	k := &Keyed[K]{clock: clock{time.Now()}, seed: maphash.MakeSeed(), shards: make([]shard[K], n), name: config.Name}
 	for i := range k.shards {
-		k.shards[i] = shard[K]{clock: k.clock, seed: k.seed, gcra: g, maxMissingTicks: g.ticksPerBurst, maxKeys: config.MaxKeys / n, tats: map[K]int64{}, limiters: map[K]*keyLimiter{}}
+		k.shards[i] = shard[K]{clock: k.clock, seed: k.seed, gcra: g, maxKeys: config.MaxKeys / n, tats: map[K]int64{}, limiters: map[K]*keyLimiter{}}
 	}
 	return k, nil
 }

@@ -39,12 +39,17 @@ type bucket struct {
 	tat    int64
 	ramp   *ramp // nil unless the Limiter warms up
 
+	// A warm-up withholds tokens by moving the TAT, although no event has used them. They are the
+	// first to come back, and all are back at this time.
+	withheldUntil int64
+
 	// unlockedTAT replaces tat while the bucket is Limiter.unlocked. Afterwards it is lockedTAT.
 	unlockedTAT atomic.Int64
 
 	// Set when the bucket is replaced. A Reservation can be cancelled after that.
 	next       *bucket
 	replacedAt int64 // on this bucket's clock; the clock of next is 0 then
+	released   int64 // the ticks of the withheld tokens that next does not take over
 }
 
 // New returns a Limiter with a full bucket. burst is how many events may happen at
@@ -181,12 +186,13 @@ func (l *Limiter) bucketAt(now int64, n int) (b *bucket, tick int64) {
 func (l *Limiter) replaceBucket(g gcra, before, after int64, cold bool) {
 	old, b := l.bucket, &bucket{gcra: g, origin: after}
 	old.next, old.replacedAt = b, old.tickAt(before)
-	b.tat = old.tickInNextBucket(old.tat)
 	if l.warmUp != nil {
 		b.ramp = l.warmUp.newRamp(&g, cold)
-		if cold {
-			b.tat = max(b.tat, b.coldTAT(l.warmUp))
-		}
+		old.passOnWithheld(l.warmUp)
+	}
+	b.tat = old.tickInNextBucket(old.tat)
+	if cold {
+		b.withhold(l.warmUp)
 	}
 	b.tat = max(b.tat, l.waiters.convert(old, b))
 	l.bucket = b
@@ -197,6 +203,9 @@ func (l *Limiter) replaceBucket(g gcra, before, after int64, cold bool) {
 // tickInNextBucket converts a time on this bucket's clock to the clock of the bucket that
 // replaced it.
 func (b *bucket) tickInNextBucket(tick int64) int64 {
+	if tick > b.replacedAt {
+		tick = max(b.replacedAt, tick-b.released)
+	}
 	return b.convert(tick, b.replacedAt, &b.next.gcra, 0)
 }
 

@@ -22,7 +22,8 @@ type shard[K comparable] struct {
 	gcra            gcra
 	origin          int64  // the time on the Keyed's clock at which the shard's clock is 0
 	version         uint64 // changes with gcra and origin
-	maxMissingTicks int64  // no bucket lacks more than this, in ticks; after a change of the limit it can be more than the burst
+	maxMissingTicks int64  // no bucket has lacked more than this, in ticks; after a change of the limit it can be more than the burst
+	inheritedTAT    int64  // the latest TAT that comes from another limit
 	tats            map[K]int64
 	evictedTATs     []int64
 	limiters        map[K]*keyLimiter
@@ -64,15 +65,27 @@ func (s *shard[K]) emptyAllBuckets() {
 func (s *shard[K]) setGCRA(now int64, g gcra) {
 	elapsed := max(-s.gcra.maxElapsed, min(2*s.gcra.maxElapsed, now-s.origin))
 	tick := elapsed * s.gcra.ticksPerNano
+	s.maxMissingTicks = mulDivUp(s.maxMissing(tick), g.ticksPerToken, s.gcra.ticksPerToken)
+	s.inheritedTAT = 0
+	convert := func(tat int64) int64 {
+		tat = s.gcra.convert(tat, tick, &g, 0)
+		s.inheritedTAT = max(s.inheritedTAT, tat)
+		return tat
+	}
 	for key, tat := range s.tats {
-		s.tats[key] = s.gcra.convert(tat, tick, &g, 0)
+		s.tats[key] = convert(tat)
 	}
 	for i, tat := range s.evictedTATs {
-		s.evictedTATs[i] = s.gcra.convert(tat, tick, &g, 0)
+		s.evictedTATs[i] = convert(tat)
 	}
-	s.maxMissingTicks = max(g.ticksPerBurst, mulDivUp(s.maxMissingTicks, g.ticksPerToken, s.gcra.ticksPerToken))
+	s.maxMissingTicks = min(s.maxMissingTicks, s.inheritedTAT)
 	s.gcra, s.origin = g, now
 	s.version++
+}
+
+// maxMissing returns the most ticks that a bucket can lack, unless an event had a wrong time.
+func (s *shard[K]) maxMissing(tick int64) int64 {
+	return max(s.gcra.ticksPerBurst, min(s.maxMissingTicks, s.inheritedTAT-tick))
 }
 
 // take takes n tokens of a key if there are enough.
@@ -85,7 +98,7 @@ func (s *shard[K]) take(now int64, key K, n int) attempt {
 	if !known {
 		tat = s.evictedTAT(key)
 	}
-	if n > 0 && tat-tick > s.maxMissingTicks && s.clock.wasSetBack(now, now+(tat-tick-s.maxMissingTicks)/s.gcra.ticksPerNano) {
+	if n > 0 && tat-tick > s.gcra.ticksPerBurst && s.clock.wasSetBack(now, now+(tat-tick-s.maxMissing(tick))/s.gcra.ticksPerNano) {
 		// An earlier event had a wrong time, or the clock was set back. The bucket would be
 		// empty until that time. Let it fill from now on.
 		tat = tick + s.gcra.ticksPerBurst

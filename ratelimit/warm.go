@@ -52,8 +52,27 @@ func NewWarm(limit Limit, burst int, config WarmConfig) (*Limiter, error) {
 // coldTAT returns the TAT, on a clock that shows 0, of a bucket that has just become
 // cold. It holds only a part of the burst.
 func (b *bucket) coldTAT(config *WarmConfig) int64 {
+	if b.limit == Unlimited() {
+		return 0
+	}
 	tokens := max(1, int(float64(b.burst)*config.From))
 	return b.ticksPerBurst - b.ticksFor(tokens)
+}
+
+// withhold makes a new bucket cold.
+func (b *bucket) withhold(config *WarmConfig) {
+	cold := b.coldTAT(config)
+	b.withheldUntil += max(0, cold-max(b.tat, 0))
+	b.tat = max(b.tat, cold)
+}
+
+// passOnWithheld hands the withheld tokens to the next bucket, but no more than that bucket
+// withholds itself when it is cold.
+func (b *bucket) passOnWithheld(config *WarmConfig) {
+	withheld := max(0, b.withheldUntil-max(0, b.replacedAt))
+	kept := min(withheld, mulDiv(b.next.coldTAT(config), b.ticksPerToken, b.next.ticksPerToken))
+	b.released = withheld - kept
+	b.next.withheldUntil = mulDiv(kept, b.next.ticksPerToken, b.ticksPerToken)
 }
 
 // A ramp slows down the clock of a bucket during a warm-up, so that tokens come back
@@ -66,7 +85,11 @@ type ramp struct {
 	idle        int64   // how many nanoseconds a full bucket stays warm
 }
 
+// newRamp returns nil for Unlimited, which takes no tokens and would always look idle.
 func (c *WarmConfig) newRamp(g *gcra, cold bool) *ramp {
+	if g.limit == Unlimited() {
+		return nil
+	}
 	if !cold {
 		return &ramp{idle: int64(c.Idle)}
 	}
