@@ -60,6 +60,9 @@ type BudgetConfig struct {
 	DisableFloor bool
 }
 
+// maxDisorder is how far the times of calls can be out of order without any doubt about them.
+const maxDisorder = time.Minute
+
 // unit is one retry in fixed-point numbers.
 const unit = 1 << 32
 
@@ -109,7 +112,8 @@ func (b *Budget) Deposit() {
 func (b *Budget) Allow() bool { return b.AllowN(time.Now(), 1) }
 
 // AllowN reports whether n retries may be made at the time now, and takes all of them
-// from the budget, or none.
+// from the budget, or none. Times can be out of order. If an earlier call has passed a time in
+// the future that is more than a minute after now, MinPerSecond continues from now.
 func (b *Budget) AllowN(now time.Time, n int) bool {
 	if n <= 0 {
 		return true
@@ -119,6 +123,8 @@ func (b *Budget) AllowN(now time.Time, n int) bool {
 	maxSaved := time.Duration(b.maxTimeCredits) * b.interval
 	if passed := now.Sub(b.updated); passed > 0 {
 		b.timeCredit = min(b.timeCredit+min(passed, maxSaved), maxSaved)
+		b.updated = now
+	} else if passed < -maxDisorder && time.Until(b.updated) > 0 { // an earlier call passed a wrong time
 		b.updated = now
 	}
 	cost := time.Duration(min(n, b.maxTimeCredits)) * b.interval

@@ -279,3 +279,10 @@ func TestBudgetDoesNotOverflowInTheFarFuture(t *testing.T) {
 	}
 	require.Equal(t, 5, allowed)
 }
+
+func TestBudgetRecoversFromATimeInTheFuture(t *testing.T) {
+	b, now := newBudget(t, retry.BudgetConfig{MinPerSecond: 10}), time.Now()
+	require.Equal(t, 10, takeAll(b, now.AddDate(1, 0, 0)))
+	require.Zero(t, takeAll(b, now))
+	require.Equal(t, 10, takeAll(b, now.Add(time.Second)))
+}

@@ -96,6 +96,10 @@ type DeduplicateConfig struct {
 	Keep func(status int) bool
 }
 
+// maxReservedResponse caps MaxResponse. Each running handler reserves that much, so a larger one
+// would leave no room for others even in an unlimited MaxBuffered.
+const maxReservedResponse = 1 << 40
+
 // withDefaults returns the configuration with its defaults filled in, or an error for
 // all invalid fields.
 func (c DeduplicateConfig) withDefaults() (DeduplicateConfig, error) {
@@ -122,6 +126,7 @@ func (c DeduplicateConfig) withDefaults() (DeduplicateConfig, error) {
 	c.MaxBuffered = cmp.Or(c.MaxBuffered, max(64<<20, oneRequest))
 	check.Field(c.MaxBuffered >= oneRequest, "MaxBuffered", c.MaxBuffered,
 		fmt.Sprintf("at least MaxRequest + MaxResponse, which is %d", oneRequest))
+	c.MaxResponse = min(c.MaxResponse, maxReservedResponse)
 	if c.Store == nil {
 		c.Store, c.Lease = newMemoryStore(c.MaxEntries, c.MaxBytes), memoryLease
 	}
