@@ -60,7 +60,8 @@ func (c *counter) guaranteed() uint32 { return c.count - c.error }
 
 type hotKey struct {
 	key   string
-	share float64 // of all requests, when it was last estimated
+	share float64        // of all requests, when it was last estimated
+	picks *atomic.Uint64 // decides which node a Spread picks next
 }
 
 // NewHotKeys returns a HotKeys that has counted nothing yet.
@@ -90,22 +91,22 @@ func NewHotKeys(c HotKeysConfig) (*HotKeys, error) {
 
 // Record counts a request for a key and reports whether the key is hot. Record
 // never blocks: if another goroutine is counting, it skips the request.
-func (h *HotKeys) Record(key string) bool {
+func (h *HotKeys) Record(key string) bool { return h.record(key) != nil }
+
+// record is Record, but returns the counter of picks of a hot key, and otherwise nil.
+func (h *HotKeys) record(key string) *atomic.Uint64 {
 	hash := Hash(key)
 	if h.mu.TryLock() {
 		h.count(hash, key)
 		h.mu.Unlock()
 	}
-	return h.isHot(hash)
+	return h.picks(hash)
 }
 
 // Hot reports whether a key is hot, without counting a request.
-func (h *HotKeys) Hot(key string) bool { return h.isHot(Hash(key)) }
+func (h *HotKeys) Hot(key string) bool { return h.picks(Hash(key)) != nil }
 
-func (h *HotKeys) isHot(hash uint64) bool {
-	_, hot := (*h.hot.Load())[hash]
-	return hot
-}
+func (h *HotKeys) picks(hash uint64) *atomic.Uint64 { return (*h.hot.Load())[hash].picks }
 
 // Keys yields the hot keys with their shares of all requests, the hottest first.
 // Shares are estimated when a key becomes hot and at the end of every window. There
@@ -154,7 +155,7 @@ func (h *HotKeys) count(hash uint64, key string) {
 	c.count++
 	if c.guaranteed() == h.hotThreshold {
 		hot := maps.Clone(*h.hot.Load())
-		hot[hash] = hotKey{strings.Clone(key), h.share(c)}
+		hot[hash] = hotKey{strings.Clone(key), h.share(c), cmp.Or(hot[hash].picks, new(atomic.Uint64))}
 		h.hot.Store(&hot)
 	}
 }
@@ -174,7 +175,7 @@ func (h *HotKeys) halveCounts() {
 			c.error = min(c.count, (c.error+1)/2) // rounded up, so that guaranteed is never too high
 			k, wasHot := old[c.hash]
 			if wasHot && c.guaranteed() >= h.hotThreshold/2 {
-				hot[c.hash] = hotKey{k.key, h.share(c)}
+				hot[c.hash] = hotKey{k.key, h.share(c), k.picks}
 			}
 		}
 	}

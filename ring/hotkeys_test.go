@@ -190,3 +190,22 @@ func TestSpreadIsSafeForConcurrentUse(t *testing.T) {
 	wg.Wait()
 	require.True(t, s.HotKeys().Hot("popular"))
 }
+
+func TestSpreadDistributesKeysThatAreReadTogether(t *testing.T) {
+	r, err := ring.New(ring.Config{}, ring.Node{Name: "a"}, ring.Node{Name: "b"}, ring.Node{Name: "c"})
+	require.NoError(t, err)
+	s, err := ring.NewSpread(r, ring.SpreadConfig{Hot: ring.HotKeysConfig{Threshold: 0.1, Window: 200}})
+	require.NoError(t, err)
+	picks := map[string]int{}
+	for i := range 400 {
+		for _, key := range []string{"header", "menu", "footer"} {
+			if node, _ := s.Pick(key); i >= 100 {
+				picks[key+" on "+node]++
+			}
+		}
+	}
+	require.Len(t, picks, 9)
+	for pick, n := range picks {
+		require.Equal(t, 100, n, pick)
+	}
+}

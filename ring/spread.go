@@ -3,7 +3,6 @@ package ring
 import (
 	"cmp"
 	"fmt"
-	"sync/atomic"
 
 	"github.com/parley-go/parley/internal/validate"
 )
@@ -35,7 +34,6 @@ type Spread struct {
 	ring   *Ring
 	copies int
 	hot    *HotKeys
-	picks  atomic.Uint64 // of hot keys; decides which node is next
 }
 
 // NewSpread returns a Spread for the nodes of a ring.
@@ -59,7 +57,8 @@ func NewSpread(r *Ring, c SpreadConfig) (*Spread, error) {
 // owner or, if the key is hot, each of its Owners in turn. If the ring has no
 // nodes, ok is false.
 func (s *Spread) Pick(key string) (name string, ok bool) {
-	if !s.hot.Record(key) {
+	picks := s.hot.record(key)
+	if picks == nil {
 		return s.ring.Owner(key)
 	}
 	var buf [maxStackOwners]string
@@ -67,7 +66,7 @@ func (s *Spread) Pick(key string) (name string, ok bool) {
 	if len(owners) == 0 {
 		return "", false
 	}
-	return owners[s.picks.Add(1)%uint64(len(owners))], true
+	return owners[picks.Add(1)%uint64(len(owners))], true
 }
 
 // Owners appends to buf all nodes that Pick can return for a key, and returns the
