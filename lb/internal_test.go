@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net"
 	"runtime"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -144,5 +145,14 @@ func TestTurnCountsFollowSharesWithManyBackends(t *testing.T) {
 		require.Equal(t, 2*counts[0], counts[1], "%d backends", n)
 		counts = turnCounts(slowStart)
 		require.LessOrEqual(t, 7*counts[0], counts[1], "%d backends", n)
+	}
+}
+
+func TestACanaryKeepsItsShareInALargePool(t *testing.T) {
+	for _, n := range []int{60, 100, 1000} {
+		for _, weight := range []float64{1, 3, 11} {
+			counts := turnCounts(append([]float64{weight}, slices.Repeat([]float64{MaxWeight}, n)...))
+			require.InEpsilon(t, weight/MaxWeight, float64(counts[0])/float64(counts[1]), 1.0/16, "weight %v beside %d backends", weight, n)
+		}
 	}
 }

@@ -81,22 +81,17 @@ func TestWeightedIsExactAndSmooth(t *testing.T) {
 	}
 }
 
-func TestWeightedWithManyHeavyBackendsIsNearlyExact(t *testing.T) {
+func TestWeightedWithManyHeavyBackendsIsExact(t *testing.T) {
 	all := backends(2000)
 	total := 0
 	for i := range all {
-		all[i].Weight = 1 + i%1000
+		all[i].Weight = 1 + i%250
 		total += all[i].Weight
 	}
 	b := newBalancer(t, lb.Config{Policy: lb.Weighted{}}, all...)
-	const picks = 4 * 65536
-	counts := countCalls(t, b, picks)
+	counts := countCalls(t, b, total)
 	for _, be := range all {
-		want := float64(picks) * float64(be.Weight) / float64(total)
-		require.Positive(t, counts[be.Name], "%s gets no calls", be.Name)
-		// The weights are rounded to whole turns, with an error of up to half a turn in each of the
-		// four rounds.
-		require.InDelta(t, want, counts[be.Name], 6, "%s of weight %d", be.Name, be.Weight)
+		require.Equal(t, be.Weight, counts[be.Name], be.Name)
 	}
 }
 

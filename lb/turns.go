@@ -1,12 +1,17 @@
 package lb
 
-import "math"
+import (
+	"math"
+	"slices"
+)
 
 // The length of a round is limited to maxTurns, or to turnsPerBackend for each backend if that
-// is more.
+// is more. A round grows up to maxFineTurns if the smallest share would otherwise be rounded badly.
 const (
 	maxTurns        = 1 << 16
 	turnsPerBackend = 8
+	maxFineTurns    = 1 << 20
+	minFineTurns    = 8 // of a weight that is rounded, so that its error is at most a sixteenth
 )
 
 // newTurns returns one round of turns, in which each backend has turns in proportion to its
@@ -53,6 +58,11 @@ func turnCounts(shares []float64) []int {
 		return counts
 	}
 	scale := min(limit, max(1024, 64*float64(len(shares)))) / total
+	fineScale := 1 / slices.Min(shares) // fractions change often during a slow start, so one turn is enough
+	if whole {
+		fineScale = min(minFineTurns*fineScale, 1/float64(divisor))
+	}
+	scale = max(scale, min(fineScale, maxFineTurns/total))
 	for i, share := range shares {
 		counts[i] = max(1, int(math.Round(share*scale)))
 	}
