@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/jsonerror"
+	"github.com/parley-go/parley/internal/saturate"
 	"github.com/parley-go/parley/internal/service"
 	"github.com/parley-go/parley/internal/validate"
 	"github.com/parley-go/parley/transport"
@@ -35,7 +36,8 @@ const (
 	MaxMembers = 1 << 14
 )
 
-// A Config says how a node takes part in a cluster. Only Transport is required.
+// A Config says how a node takes part in a cluster. Only Transport is required. A time
+// above a year counts as a year, and a ForgetAfter above 100 years as 100 years.
 type Config struct {
 	// Transport carries the messages. Its name is the name of this node. Close it
 	// after the Cluster.
@@ -115,10 +117,13 @@ var (
 // withDefaults returns the config with its defaults, or an error that names every
 // invalid field.
 func (c Config) withDefaults() (Config, error) {
-	c.Interval = cmp.Or(c.Interval, DefaultInterval)
+	c.Interval = min(cmp.Or(c.Interval, DefaultInterval), saturate.MaxWait)
 	c.ReplyTimeout = cmp.Or(c.ReplyTimeout, max(c.Interval/2, time.Millisecond))
 	c.RefuteTimeout = cmp.Or(c.RefuteTimeout, max(2*c.Interval, time.Millisecond))
 	c.ForgetAfter = cmp.Or(c.ForgetAfter, max(DefaultForgetAfter, 100*c.Interval))
+	c.ReplyTimeout = min(c.ReplyTimeout, saturate.MaxWait)
+	c.RefuteTimeout = min(c.RefuteTimeout, saturate.MaxWait)
+	c.ForgetAfter = min(c.ForgetAfter, 100*saturate.MaxWait)
 	c.Service = cmp.Or(c.Service, DefaultService)
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
