@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/rng"
+	"github.com/parley-go/parley/internal/saturate"
 	"github.com/parley-go/parley/internal/validate"
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/transport"
@@ -97,6 +98,7 @@ type Config struct {
 	// Some nodes wait up to twice as long. With a shorter time, a group replaces a failed
 	// leader sooner, but it also replaces a good leader after a short pause. The minimum
 	// is 2 Heartbeats. The default is DefaultElection, or 5 Heartbeats if that is more.
+	// More than 45 days have no further effect.
 	Election time.Duration
 	// MaxCommand is the largest size of a command in bytes, 1 to LargestCommand. Propose
 	// returns ErrTooLarge for larger ones. The default is DefaultMaxCommand.
@@ -154,7 +156,7 @@ type Config struct {
 // withDefaults returns the config with its defaults, or an error that names an invalid
 // field.
 func (c Config) withDefaults() (Config, error) {
-	c.Heartbeat = cmp.Or(c.Heartbeat, DefaultHeartbeat)
+	c.Heartbeat = min(cmp.Or(c.Heartbeat, DefaultHeartbeat), maxElection/2)
 	c.Election = cmp.Or(c.Election, max(DefaultElection, 5*c.Heartbeat))
 	c.MaxCommand = cmp.Or(c.MaxCommand, DefaultMaxCommand)
 	c.MaxUncommitted = cmp.Or(c.MaxUncommitted, DefaultMaxUncommitted)
@@ -167,8 +169,16 @@ func (c Config) withDefaults() (Config, error) {
 	if c.DisableKeepEntries || c.DisableKeep {
 		c.KeepEntries = 0
 	}
-	return c, c.validate()
+	err := c.validate()
+	if c.Election > maxElection {
+		c.MaxClockDrift = min(c.MaxClockDrift, maxElection-1)
+		c.Election = maxElection
+	}
+	return c, err
 }
+
+// maxElection caps Config.Election. The longest timeout of a node is 1,280 times as long.
+const maxElection = saturate.MaxWait / 8
 
 func (c *Config) validate() error {
 	check := validate.New(ErrInvalid, "Config")

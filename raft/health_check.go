@@ -10,6 +10,7 @@ import (
 
 	"github.com/parley-go/parley/internal/disk"
 	wallclock "github.com/parley-go/parley/internal/machine"
+	"github.com/parley-go/parley/internal/saturate"
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/raft/internal/peer"
 	"github.com/parley-go/parley/transport"
@@ -33,7 +34,7 @@ const healthStepTimeout = 2
 func newHealthCheck(ctx context.Context, r *replica) healthCheck {
 	limit := healthStepTimeout * r.config.Election
 	if deadline, ok := ctx.Deadline(); ok {
-		limit = min(limit, time.Until(deadline)*2/5)
+		limit = min(limit, min(time.Until(deadline), saturate.MaxWait)*2/5)
 	}
 	return healthCheck{local: r, limit: limit, end: time.Now().Add(2 * limit)}
 }

@@ -1,6 +1,8 @@
 package raft
 
 import (
+	"math"
+	"strconv"
 	"testing"
 	"time"
 
@@ -67,5 +69,34 @@ func TestRetentionEndsAHoldThatNeedsTooMuchMemory(t *testing.T) {
 		r.hold(0, "c", 5)
 		r.snapshotTaken(0, 10, snapshotSize)
 		require.Equal(t, compactTo, r.compactTo, "a snapshot of %d bytes", snapshotSize)
+	}
+}
+
+func TestAHigherSnapshotBytesKeepsMoreButNotEverything(t *testing.T) {
+	const entrySize = 1 << 20
+	state, data := State{Hard: HardState{Term: 1, Commit: 5000}}, make([]byte, entrySize)
+	for i := range state.Hard.Commit {
+		state.Entries = append(state.Entries, Entry{Index: i + 1, Term: 1, Data: data})
+	}
+	// kept returns how many entries a follower that hangs can hold.
+	kept := func(snapshotBytes int64, period uint64) uint64 {
+		c, err := core.New(core.Config{ID: "a", Disk: 1, Voters: []string{"a", "b"}, Heartbeat: 1, Election: 10}, state, 0)
+		require.NoError(t, err)
+		r := &retention{core: c, config: &Config{SnapshotBytes: snapshotBytes, Election: 10}, log: &logQueue{}}
+		r.hold(0, "b", 1)
+		for index := period; index <= state.Hard.Commit; index += period {
+			c.SnapshotSaved(SnapshotInfo{Index: index, Term: 1})
+			if r.snapshotTaken(0, index, 0); !r.isHeld(1) {
+				return index - period
+			}
+		}
+		return state.Hard.Commit
+	}
+	require.EqualValues(t, 200, kept(DefaultSnapshotBytes, 100))
+	for _, snapshotBytes := range []int64{1 << 30, 1 << 62, math.MaxInt64} {
+		require.EqualValues(t, 1000, kept(snapshotBytes, 100))
+	}
+	if strconv.IntSize == 64 {
+		require.EqualValues(t, 4000, kept(math.MaxInt64, 1000))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/draw"
+	"github.com/parley-go/parley/internal/saturate"
 )
 
 // A Role is what a node does at present (figure 3.3 and section 9.6).
@@ -166,6 +167,11 @@ type membershipEntry struct {
 func New(config Config, state State, now time.Duration) (*Core, error) {
 	if config.Disk == 0 {
 		return nil, errors.New("raft: Config.Disk is 0: must be a random number")
+	}
+	config.Heartbeat = min(config.Heartbeat, saturate.MaxWait/2)
+	if config.Election > saturate.MaxWait {
+		config.Lease /= config.Election/saturate.MaxWait + 1
+		config.Election = saturate.MaxWait
 	}
 	c := &Core{config: config, now: now, random: draw.NewStream(config.Seed, "raft", config.ID)}
 	c.term, c.vote, c.voteDisk = state.Hard.Term, state.Hard.Vote, state.Hard.VoteDisk

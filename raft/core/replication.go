@@ -3,6 +3,8 @@ package core
 import (
 	"fmt"
 	"time"
+
+	"github.com/parley-go/parley/internal/saturate"
 )
 
 // The first half of this file runs on the leader, the second half on the followers
@@ -56,7 +58,7 @@ func (c *Core) sendAppend(p *peer, always bool) {
 func (c *Core) isWindowFull(p *peer) bool {
 	messages := int64(c.config.MaxInflightMessages)
 	if near := c.config.InflightRoundTrip; near > 0 && p.roundTrip > near {
-		messages = messages * int64(p.roundTrip) / int64(near)
+		messages = max(messages, saturate.Mul(messages, int64(p.roundTrip))/int64(near))
 	}
 	return int64(p.inflight.n) >= messages || p.inflight.bytes >= c.config.MaxInflightBytes
 }
