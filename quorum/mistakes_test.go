@@ -3,6 +3,7 @@ package quorum_test
 import (
 	"log/slog"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -217,4 +218,51 @@ func TestSiblingsKeepTheWritesOfANodeThatWasRemovedWhileDown(t *testing.T) {
 			}
 		})
 	}
+}
+
+// leaveAGap starts all nodes from backups, with the clock check switched off.
+func (c *world) leaveAGap() {
+	c.config.MaxSkew, c.config.Restored = math.MaxInt64, true
+	c.startWith(c.backUpAll(), abc...)
+	c.config.Restored = false
+	c.wait(10 * time.Second)
+}
+
+func TestAnUnlimitedSkewLosesNoLastCopy(t *testing.T) {
+	for _, laterSkew := range []time.Duration{math.MaxInt64, time.Second} {
+		for _, wrong := range []string{"empty", "old"} {
+			simulate(t, shortLifetime, func(t *testing.T, c *world) {
+				c.leaveAGap()
+				c.config.MaxSkew = laterSkew
+				backups := c.backUpAll()
+				if wrong == "empty" {
+					backups = nil
+				}
+				c.failing.Store("c", "Put")
+				c.put("a", "k", "v")
+				disks := c.startWith(backups, "a", "b")
+				c.failing.Clear()
+				c.wait(10 * time.Second)
+				for _, name := range []string{"a", "b"} {
+					c.startWith(disks, name)
+					c.wait(2 * time.Second)
+				}
+				require.Equal(t, "v", c.get("a", "k"), "%s disks and a later MaxSkew of %v", wrong, laterSkew)
+			})
+		}
+	}
+}
+
+func TestAnUnlimitedSkewRevivesNoDeletedValue(t *testing.T) {
+	simulate(t, shortLifetime, func(t *testing.T, c *world) {
+		c.leaveAGap()
+		c.put("a", "k", "v")
+		c.wait(time.Second)
+		backups := c.backUpAll()
+		c.delete("a", "k")
+		c.wait(10 * time.Second)
+		c.startWith(backups, "c")
+		c.wait(10 * time.Second)
+		require.Empty(t, c.get("c", "k"))
+	})
 }

@@ -3,6 +3,8 @@ package core
 import (
 	"cmp"
 	"slices"
+
+	"github.com/parley-go/parley/internal/saturate"
 )
 
 // An outdated node deletes an old record if the other owners lack it, because that usually
@@ -51,8 +53,49 @@ func (gaps Gaps) with(g Gap) Gaps {
 
 func (s *State) addGap(g Gap) {
 	if !g.isEmpty() && !s.gaps.cover(g) {
-		s.gaps, s.unshared, s.sharedAt = s.gaps.with(g), s.unshared.with(g), 0
+		s.addNewGap(g)
 	}
+}
+
+// addNewGap protects the records in g, even if a known gap covers it.
+func (s *State) addNewGap(g Gap) {
+	s.gaps, s.unshared, s.sharedAt = s.gaps.with(g), s.unshared.with(g), 0
+}
+
+// A node notices a loss because its gap ends later than all that the node knows. A gap that ends in
+// the future therefore hides the losses until then. Such a gap comes from a higher MaxSkew than the
+// present one, or from a wrong clock. Releases up to 5 ended it at MaxTime if MaxSkew was unlimited.
+
+// MaxGapAhead is the most that the MaxSkew of a node adds to the end of a gap.
+const MaxGapAhead = int64(saturate.MaxWait)
+
+// distrustFutureGaps protects the records in the gaps that may hide a loss from the time in which
+// this disk was away.
+func (s *State) distrustFutureGaps(env Env) {
+	for _, g := range s.gaps {
+		if g.To > env.Latest {
+			s.addNewGap(g)
+		}
+	}
+}
+
+// endDistantGaps moves the end of the gaps that reach further than any MaxSkew to the present.
+func (s *State) endDistantGaps(env Env) {
+	present := max(env.Latest, env.Newest, s.marks.WriteFloor)
+	isDistant := func(g Gap) bool { return g.To-present > MaxGapAhead }
+	if !slices.ContainsFunc(s.gaps, isDistant) {
+		return
+	}
+	var ended Gaps
+	for _, g := range s.gaps {
+		if isDistant(g) {
+			g.To = present
+		}
+		if !g.isEmpty() {
+			ended = ended.with(g)
+		}
+	}
+	s.gaps = ended
 }
 
 // learnGaps adds the gaps that follow from a new report.
@@ -68,8 +111,8 @@ func (s *State) learnGaps(r *Report, env Env) {
 			continue
 		}
 		forgotten := len(s.downtimes) == maxOwnDowntimes && d.To <= s.newestAtStart
-		if d.From <= s.newestAtStart && !forgotten {
-			s.addGap(d)
+		if d.From <= s.newestAtStart && !forgotten && !d.isEmpty() {
+			s.addNewGap(d)
 		}
 		s.downtimes = appendRecent(s.downtimes, d, maxOwnDowntimes)
 	}

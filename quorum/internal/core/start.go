@@ -43,6 +43,7 @@ func (e Started) apply(s *State, env Env) error {
 	if s.Cluster() == 0 && !env.Empty {
 		s.unshared = Gaps{{0, min(env.Newest+1, MaxTime)}} // nothing says which cluster the records are from
 	}
+	s.distrustFutureGaps(env)
 	s.startedAt, s.keepsExpiry = e.Now, e.KeepsExpiry
 	s.newestAtStart, s.intact = env.Newest, s.intact || onEitherSide(s.recovered)
 	if !saved || e.Restored {

@@ -101,6 +101,7 @@ func (s *State) Apply(e Event, env Env) (*State, error) {
 
 // advance applies the rules that depend on the whole state.
 func (s *State) advance(env Env) error {
+	s.endDistantGaps(env)
 	if s.IsMember() {
 		s.updateRecovered(env)
 		if err := s.advancePhase(); err != nil {
