@@ -73,6 +73,13 @@ func (s entrySlot) entry(key string) hashtree.Entry {
 	}
 }
 
+// allocateOnHeap is allocateSets where the system cannot be asked for memory. It returns fewer than n
+// sets above a fixed size, because a heap that cannot grow ends the process.
+func allocateOnHeap(n int) (sets []entrySet, free func() error) {
+	const maxBytes = min(4<<30, math.MaxInt/4)
+	return make([]entrySet, min(n, maxBytes/setBytes)), func() error { return nil }
+}
+
 func newEntryCache(bytes int64) *entryCache {
 	sets, free := allocateSets(max(int(min(bytes, math.MaxInt))/setBytes, 1))
 	return &entryCache{setSeed: maphash.MakeSeed(), tagSeed: maphash.MakeSeed(), sets: sets, free: free}

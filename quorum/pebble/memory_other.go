@@ -4,5 +4,5 @@ package pebble
 
 // allocateSets returns empty sets, and a function that frees them.
 func allocateSets(n int) (sets []entrySet, free func() error) {
-	return make([]entrySet, n), func() error { return nil }
+	return allocateOnHeap(n)
 }

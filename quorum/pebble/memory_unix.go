@@ -17,7 +17,7 @@ func allocateSets(n int) (sets []entrySet, free func() error) {
 		return allocateSets(n / 2)
 	}
 	if err != nil {
-		return make([]entrySet, n), func() error { return nil }
+		return allocateOnHeap(n)
 	}
 	sets = unsafe.Slice((*entrySet)(unsafe.Pointer(&memory[0])), n)
 	return sets, func() error { return syscall.Munmap(memory) }
