@@ -6,6 +6,7 @@
 //   - durable kills Raft nodes whose state machine is a bbolt database.
 //   - kv runs the servers of examples/kv through faults, with real Redis clients.
 //   - ml opens the page of examples/ml in Chromium, and kills its processes.
+//   - numbers tries the smallest and the largest accepted value of every numeric setting.
 //   - operate follows the runbooks with the command parley, and tests the page of package admin.
 //   - pbft checks the histories of pbft nodes that run in real processes.
 //   - pictures draws the pictures of docs/concepts.md from runs in the simulator.
