@@ -9,9 +9,9 @@ func (s *snapshot) choose(b *Balancer, r *Request, now int64) *backend {
 	case roundRobin, weighted:
 		if r.followsFailedDial() {
 			// If the further dials took turns, all requests could begin with the same backend.
-			return s.turns[b.random()%uint64(len(s.turns))]
+			return s.round.at(uint32(b.random() % s.round.length))
 		}
-		return s.turns[b.turn.Add(1)%uint32(len(s.turns))]
+		return s.round.at(b.turn.Add(1))
 	case random:
 		return s.aliases[s.aliases.draw(uint32(b.random()))].backend
 	case leastConnections:

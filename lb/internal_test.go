@@ -152,7 +152,19 @@ func TestACanaryKeepsItsShareInALargePool(t *testing.T) {
 	for _, n := range []int{60, 100, 1000} {
 		for _, weight := range []float64{1, 3, 11} {
 			counts := turnCounts(append([]float64{weight}, slices.Repeat([]float64{MaxWeight}, n)...))
-			require.InEpsilon(t, weight/MaxWeight, float64(counts[0])/float64(counts[1]), 1.0/16, "weight %v beside %d backends", weight, n)
+			require.Equal(t, weight/MaxWeight, float64(counts[0])/float64(counts[1]), "weight %v beside %d backends", weight, n)
+		}
+	}
+}
+
+// Each ejection and each step of a slow start builds a round, often within a call.
+func TestACanaryDoesNotMakeARoundExpensive(t *testing.T) {
+	for _, n := range []int{100, 500, 1000} {
+		for _, canary := range []float64{1, minSlowStart} {
+			shares := append([]float64{canary}, slices.Repeat([]float64{MaxWeight}, n)...)
+			r := newRound(make([]*backend, len(shares)), shares, 0)
+			require.InEpsilon(t, float64(n)*MaxWeight/canary+1, r.length, 1e-6)
+			require.LessOrEqual(t, len(r.table)+len(r.index), 64*len(shares))
 		}
 	}
 }

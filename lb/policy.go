@@ -61,8 +61,7 @@ type RoundRobin struct{}
 
 // Weighted gives backends calls in turn, in proportion to their weights. The turns of a heavy
 // backend are spread out: with weight 5 among ten backends it gets about every third call, not
-// five in a row. Large sums of weights are rounded, but no share by more than a sixteenth, as long
-// as the sum is below a million. Above that, each backend gets at least about one call in a million.
+// five in a row.
 type Weighted struct{}
 
 // Random chooses a backend at random, in proportion to the weights.

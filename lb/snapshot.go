@@ -19,7 +19,7 @@ type snapshot struct {
 	ejected   []*backend // for calls that all other backends have refused
 
 	// Only the fields of the balancer's policy are set.
-	turns      []*backend // RoundRobin, Weighted
+	round      round      // RoundRobin, Weighted
 	aliases    aliasTable // Random, LeastConnections, PowerOfTwo, LatencyAware
 	ring       *ring.Snapshot
 	maglev     *ring.Maglev
@@ -47,7 +47,7 @@ func (b *Balancer) rebuild(now int64) {
 		case roundRobin, weighted:
 			// The first turn is random. If it followed from the last turn, frequent changes
 			// of the backends could keep one of them from ever getting its turn.
-			s.turns = newTurns(s.backends, s.shares, draw.At(b.randomStart, s.version))
+			s.round = newRound(s.backends, s.shares, draw.At(b.randomStart, s.version))
 		case consistentHash:
 			b.buildRing(s)
 		case maglev:
