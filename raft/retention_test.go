@@ -93,10 +93,11 @@ func TestAHigherSnapshotBytesKeepsMoreButNotEverything(t *testing.T) {
 		return state.Hard.Commit
 	}
 	require.EqualValues(t, 200, kept(DefaultSnapshotBytes, 100))
-	for _, snapshotBytes := range []int64{1 << 30, 1 << 62, math.MaxInt64} {
+	for _, snapshotBytes := range []int64{256 << 20, 1 << 62, math.MaxInt64} {
 		require.EqualValues(t, 1000, kept(snapshotBytes, 100))
 	}
 	if strconv.IntSize == 64 {
+		require.EqualValues(t, 4000, kept(1<<30, 100), "four times the limit, although snapshots are taken sooner")
 		require.EqualValues(t, 4000, kept(math.MaxInt64, 1000))
 	}
 }
