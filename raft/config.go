@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -156,6 +157,9 @@ type Config struct {
 // withDefaults returns the config with its defaults, or an error that names an invalid
 // field.
 func (c Config) withDefaults() (Config, error) {
+	if c.Heartbeat > math.MaxInt64/2 && c.Election > 0 { // an unlimited Heartbeat fits any Election
+		c.Heartbeat = max(c.Election/2, time.Millisecond)
+	}
 	c.Heartbeat = min(cmp.Or(c.Heartbeat, DefaultHeartbeat), maxElection/2)
 	c.Election = cmp.Or(c.Election, max(DefaultElection, 5*c.Heartbeat))
 	c.MaxCommand = cmp.Or(c.MaxCommand, DefaultMaxCommand)

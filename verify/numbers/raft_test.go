@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"math"
 	"testing"
 	"time"
 
@@ -150,4 +151,10 @@ func useWAL(t *testing.T, c wal.Config) int {
 	leader := must(raft.Start(raft.Config{Transport: node, Storage: log, StateMachine: machine{}, Voters: abc[:1]}))
 	defer leader.Close()
 	return count(3, func(int) bool { return succeeds(leader.Propose(t.Context(), make([]byte, 10_000))) })
+}
+
+func TestAnUnlimitedHeartbeatFitsAnyElection(t *testing.T) {
+	c := raft.Config{Heartbeat: math.MaxInt64, Election: time.Second}
+	require.True(t, acceptsRaft(c))
+	require.Equal(t, 21, simulated(useRaft)(t, c))
 }
