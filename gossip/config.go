@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"strings"
 	"time"
 
@@ -117,6 +118,7 @@ var (
 // withDefaults returns the config with its defaults, or an error that names every
 // invalid field.
 func (c Config) withDefaults() (Config, error) {
+	unlimited := c.Interval > math.MaxInt64/100 // no ForgetAfter can be 100 times as long
 	c.Interval = min(cmp.Or(c.Interval, DefaultInterval), saturate.MaxWait)
 	c.ReplyTimeout = cmp.Or(c.ReplyTimeout, max(c.Interval/2, time.Millisecond))
 	c.RefuteTimeout = cmp.Or(c.RefuteTimeout, max(2*c.Interval, time.Millisecond))
@@ -155,7 +157,7 @@ func (c Config) withDefaults() (Config, error) {
 	check.Field(c.Interval >= time.Millisecond, "Interval", c.Interval, "at least 1ms")
 	check.Field(c.ReplyTimeout >= time.Millisecond, "ReplyTimeout", c.ReplyTimeout, "at least 1ms")
 	check.Field(c.RefuteTimeout >= time.Millisecond, "RefuteTimeout", c.RefuteTimeout, "at least 1ms")
-	check.Field(c.ForgetAfter >= 100*c.Interval, "ForgetAfter", c.ForgetAfter, "at least 100 times Interval")
+	check.Field(c.ForgetAfter >= 100*c.Interval || unlimited && c.ForgetAfter > 0, "ForgetAfter", c.ForgetAfter, "at least 100 times Interval")
 	check.Field(transport.CheckName("service", c.Service) == nil, "Service", fmt.Sprintf("%q", c.Service), fmt.Sprintf("1 to %d bytes long", transport.MaxName))
 	return c, errors.Join(check.Err(), checkValues(c.Values))
 }

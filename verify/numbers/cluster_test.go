@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/ed25519"
+	"math"
 	"net"
 	"slices"
 	"strconv"
@@ -167,4 +168,8 @@ func useHybrid(_ *testing.T, c vclock.HybridConfig) int {
 	clock := vclock.NewHybrid(c)
 	offsets := []time.Duration{0, time.Millisecond, time.Hour}
 	return count(len(offsets), func(i int) bool { return succeeds(clock.Observe(vclock.NewStamp(time.Now().Add(offsets[i]), 0))) })
+}
+
+func TestAnUnlimitedIntervalFitsAnyForgetAfter(t *testing.T) {
+	require.True(t, acceptsGossip(gossip.Config{Interval: math.MaxInt64, ForgetAfter: time.Hour}))
 }
