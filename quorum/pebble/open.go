@@ -39,7 +39,7 @@ type Config struct {
 	// CacheBytes is the memory for recent writes, for the versions of keys and for blocks of tables: at
 	// least 40 MiB, default [DefaultCacheBytes]. A write seldom reads the disk if CacheBytes is 32 MiB
 	// plus 64 bytes for each key, so the default is enough for a million keys. With less than 10 bytes
-	// for each key, reads become slower, too.
+	// for each key, reads become slower, too. On Windows, the versions of keys use at most 4 GiB.
 	CacheBytes int64
 	// Logger receives the errors of Pebble's background work, and its other messages at the level
 	// debug: default none.
