@@ -2,6 +2,7 @@ package disk_test
 
 import (
 	"fmt"
+	"os"
 	"path/filepath"
 	"testing"
 	"testing/synctest"
@@ -77,4 +78,17 @@ func TestManyFilesAreCheckedLessOften(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		require.ErrorContains(t, w.Check(), "/dir/7 was deleted")
 	})
+}
+
+func TestFilesAreFoundAfterAChangeOfTheWorkingDirectory(t *testing.T) {
+	first, second := t.TempDir(), t.TempDir()
+	t.Chdir(first)
+	name := filepath.Join("dir", "file")
+	require.NoError(t, os.Mkdir("dir", 0o700))
+	require.NoError(t, os.WriteFile(name, []byte("data"), 0o600))
+	w := disk.Watch(disk.OS{}, "dir")
+	t.Chdir(second)
+	info, err := w.Stat(name)
+	require.NoError(t, err)
+	require.EqualValues(t, 4, info.Size)
 }

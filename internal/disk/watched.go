@@ -91,6 +91,9 @@ func (w *Watched) MakeDir(dir string) error { return w.change(w.FS.MakeDir, dir)
 // SyncDir syncs the names in a directory.
 func (w *Watched) SyncDir(dir string) error { return w.change(w.FS.SyncDir, dir) }
 
+// Stat describes a file or a directory.
+func (w *Watched) Stat(name string) (Info, error) { return at(w, w.FS.Stat, name) }
+
 // List returns the names of the files in a directory.
 func (w *Watched) List(dir string) ([]string, error) { return at(w, w.FS.List, dir) }
 
