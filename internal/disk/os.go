@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"syscall"
 )
 
@@ -13,6 +14,12 @@ import (
 type OS struct{}
 
 var _ FS = OS{} // constant: an assertion
+
+// CanRemoveWhileWriting reports whether a file that is open for writing can be removed.
+func CanRemoveWhileWriting(fsys FS) bool {
+	_, isReal := fsys.(OS)
+	return !isReal || runtime.GOOS != "windows"
+}
 
 // MakeDir creates a directory and its parents, and syncs the parent of each new one. It
 // also syncs the parent of the first directory that exists, if possible, because the

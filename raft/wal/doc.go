@@ -47,7 +47,8 @@
 // Config.SegmentSize on the disk, and the two newest snapshots are kept.
 //
 // Files are readable only by their owner. On Windows and Unix, the directory is locked;
-// on other systems it is not.
+// on other systems it is not. On Windows, Save waits up to 2 s for another program that has
+// opened a file of the log, and fails after that.
 //
 // # Sources
 //

@@ -36,3 +36,16 @@ func TestSavedEntriesSurviveACrashOfASimulatedMachine(t *testing.T) {
 		})
 	})
 }
+
+// The durations of the syncs depend on the names of the files, but not on the separator of the system.
+func TestSeedGivesTheSameRunInEveryBuild(t *testing.T) {
+	sim.Run(t, sim.Config{Seed: 7}, func(w *sim.World) {
+		l, err := wal.Open("/data", wal.Config{Machine: w.Join("a")})
+		require.NoError(w.T(), err)
+		defer l.Close()
+		for term := range uint64(10) {
+			require.NoError(w.T(), l.Save(raft.Batch{Hard: raft.HardState{Term: term + 1}}))
+		}
+		require.Equal(w.T(), 10_469_075*time.Nanosecond, w.Elapsed())
+	})
+}

@@ -78,7 +78,7 @@ type snapshots struct {
 	damaged   []snapshotFile    // can be removed when the next snapshot is committed
 	tempCount int               // number of calls of tempName
 	unnamed   *unnamedSnapshot  // nil, or the newest
-	writing   map[int]disk.File // the unfinished snapshots, by their tempCount
+	writing   map[int]disk.File // the files that close must close, by their tempCount
 	closed    bool
 }
 
@@ -129,19 +129,23 @@ func (s *snapshots) close() {
 	s.closed = true
 	s.dropUnnamed()
 	for _, f := range s.writing { // any order: each one is closed alone
-		_ = f.Close() // the next Open removes the file, which Windows refuses while it is open
+		_ = f.Close()
 	}
-	s.writing = nil
 }
 
-func (s *snapshots) isClosed() bool {
+// hasClosed reports whether close has closed the file of an unfinished snapshot.
+func (s *snapshots) hasClosed(number int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.closed
+	return s.closed && s.writing[number] != nil
 }
 
-// beginWriting hands over a file, so that it is closed together with the Log.
+// beginWriting has a file closed together with the Log, if the next Open could otherwise not remove
+// it. On other systems only its writer closes it, because a sync may be using its descriptor.
 func (s *snapshots) beginWriting(number int, f disk.File) error {
+	if disk.CanRemoveWhileWriting(s.fs.FS) {
+		return nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
@@ -155,8 +159,9 @@ func (s *snapshots) beginWriting(number int, f disk.File) error {
 func (s *snapshots) endWriting(number int) (open bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	open = !s.closed || s.writing[number] == nil
 	delete(s.writing, number)
-	return !s.closed
+	return open
 }
 
 func (s *snapshots) create(info raft.SnapshotInfo) (raft.SnapshotWriter, error) {
@@ -222,7 +227,7 @@ func (w *snapshotWriter) write(b []byte) error {
 		w.synced = w.offset
 		w.err = w.file.Sync()
 	}
-	if w.err != nil && w.snapshots.isClosed() {
+	if w.err != nil && w.snapshots.hasClosed(w.tempNumber) {
 		w.err = nil // Commit returns ErrClosed
 	}
 	return w.err
