@@ -48,7 +48,7 @@ func rebuild(path string, c Config, checked checkResult) (s summary, err error) 
 	if err := files.SyncDir(filepath.Dir(path)); err != nil {
 		return s, err
 	}
-	return b.summary, os.Rename(temp, path)
+	return b.summary, files.Rename(temp, path)
 }
 
 // A builder fills a new file, without syncs. It keeps its first error.
