@@ -42,7 +42,11 @@ func replaceRandomAndResolver() struct{} {
 		if w := currentWorld(); w != nil {
 			return &nameServerConn{world: w}, nil
 		}
-		return new(net.Dialer).DialContext(ctx, network, address)
+		dial := func() (net.Conn, error) { return new(net.Dialer).DialContext(ctx, network, address) }
+		if !hostsFileHasLocalhost && network == "udp" {
+			return &localhostConn{dial: dial}, nil
+		}
+		return dial()
 	}
 	return struct{}{}
 }
@@ -71,10 +75,16 @@ func defaultRandom() (number uint64, ok bool) {
 // and timers of an earlier bubble. If a goroutine of the next bubble used them, the
 // process would crash.
 func prepareProcess() {
-	// The net package makes such channels when it looks up the first name. This name is
-	// invalid, so that it asks no name server.
-	process.firstLookup.Do(func() { _, _ = net.DefaultResolver.LookupHost(context.Background(), "invalid name") })
+	process.firstLookup.Do(lookUpOffline)
 	emptyPools()
+}
+
+// lookUpOffline has the net package make its channels, which it does when it looks up the first
+// name. On Windows, that name must be valid. No name server is asked.
+func lookUpOffline() {
+	refuse := func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
+	resolver := net.Resolver{PreferGo: true, Dial: refuse}
+	_, _ = resolver.LookupHost(context.Background(), "name.invalid.")
 }
 
 // emptyPools empties every sync.Pool, which takes two garbage collections. Libraries such as
