@@ -83,7 +83,7 @@ func TestPartsReportLostFiles(t *testing.T) {
 				require.Empty(t, c.problems())
 				machines.Of(a).Disk.(interface{ Unwrap() *faultdisk.Disk }).Unwrap().RemoveAll("/data")
 				part.writeTwoFiles(t)
-				require.Regexp(t, `^error part: files of this node are lost \(/data was deleted, moved or replaced while in use\)[^\n]*\n?$`, c.problems())
+				require.Regexp(t, `^error part: files of this node are lost \([/\\]data was deleted, moved or replaced while in use\)[^\n]*\n?$`, c.problems())
 				if name == "replicate" {
 					require.Contains(t, c.probe(adminapi.PathCanStop), "its files are lost")
 				}

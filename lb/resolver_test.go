@@ -225,6 +225,7 @@ func TestWatcherTellsARefusalFromAMissingRecord(t *testing.T) {
 			defer w.Close()
 			require.NoError(t, w.Wait(t.Context()))
 			first, _ := w.Last()
+			require.Eventually(t, func() bool { return time.Now().After(first) }, 10*time.Second, time.Millisecond, "the clock ticks")
 
 			s.mu.Lock()
 			s.zone, s.refused = c.after, c.refused

@@ -2,6 +2,7 @@ package pubsub_test
 
 import (
 	"io/fs"
+	"path/filepath"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -68,6 +69,6 @@ func TestLossIsStillReportedAfterANewTopicHasCreatedTheDirectory(t *testing.T) {
 		files.RemoveAll("/queue")
 		_, err := log.Append(t.Context(), "other", "", nil)
 		require.NoError(t, err)
-		require.ErrorContains(t, spaceError(log), "mail.messages/0000000000000001.wal was deleted")
+		require.ErrorContains(t, spaceError(log), filepath.FromSlash("mail.messages/0000000000000001.wal was deleted"))
 	})
 }

@@ -107,7 +107,8 @@ func positionOf(p Position) (position, error) {
 
 // CheckName returns an ErrInvalid unless name consists of 1 to MaxName ASCII letters,
 // digits, '.', '-' and '_'. kind is "topic", "group" or "header" and appears in the error.
-// Implementations of Broker call it.
+// Implementations of Broker call it. Before Windows 11, a Log also refuses to create a topic or
+// group with the name of a device, such as nul or nul.events.
 func CheckName(kind, name string) error {
 	if name == "" || len(name) > MaxName {
 		return fmt.Errorf("%w: %s name of %d bytes: must have 1 to %d", ErrInvalid, kind, len(name), MaxName)

@@ -35,7 +35,7 @@ func TestClockIsFoundThroughWrappers(t *testing.T) {
 }
 
 func TestSpaceOfTheRealDisk(t *testing.T) {
-	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
+	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" && runtime.GOOS != "windows" {
 		t.Skip("this system may not tell")
 	}
 	space, err := machine.Of(nil).Space(t.TempDir())
