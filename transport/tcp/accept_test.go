@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -159,6 +160,9 @@ func TestHealthProbeIsNoWarning(t *testing.T) {
 		for i := range 10 {
 			conn, err := net.Dial("tcp", a.Addr().String())
 			require.NoError(t, err)
+			if runtime.GOOS == "windows" { // there Accept drops a connection that is reset already
+				eventually(t, "the node has accepted it", func() bool { return a.Stats().Accepted > uint64(i) })
+			}
 			if i%2 == 0 {
 				require.NoError(t, conn.(*net.TCPConn).SetLinger(0)) // close with a reset
 			}

@@ -117,11 +117,14 @@ func TestResponseWithoutRoomIsNoOverflow(t *testing.T) {
 }
 
 func TestFullNodeRefusesLargeBodiesAndServesSmallOnes(t *testing.T) {
-	node := listenPlain(t, "node", smallLimits)
+	var other *Transport
+	config := smallLimits
+	config.Resolve = func(string) (string, error) { return other.Addr().String(), nil }
+	node := listenPlain(t, "node", config)
 	node.Serve("echo", echo)
 	sizes := make(chan int, 2)
 	node.Receive("s", func(_ string, body []byte) { sizes <- len(body) })
-	other := listenPlain(t, "other", Config{Resolve: resolveTo(node)})
+	other = listenPlain(t, "other", Config{Resolve: resolveTo(node)})
 	node.memory.used.Add(smallLimits.MaxMemory)
 
 	large := make([]byte, 256<<10)
