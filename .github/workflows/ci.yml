@@ -19,7 +19,6 @@ jobs:
       matrix:
         include:
           - { name: default steps, go: "1.26", steps: "" }
-          - { name: oldest Go, go: "1.25", steps: test }
           - { name: govulncheck, go: "1.26", steps: vulnerabilities }
     runs-on: ubuntu-latest
     timeout-minutes: 60
@@ -34,11 +33,32 @@ jobs:
           cache-dependency-path: "**/go.sum"
       - run: .ci/run ${{ matrix.steps }}
 
+  test:
+    name: ${{ matrix.name }}
+    strategy:
+      fail-fast: false
+      matrix:
+        include:
+          - { name: oldest Go, go: "1.25", os: ubuntu-latest } # the examples need 1.26
+          - { name: Windows, go: "1.26", os: windows-latest }
+          - { name: macOS, go: "1.26", os: macos-latest }
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+      - uses: actions/setup-go@v6
+        with:
+          go-version: ${{ matrix.go }}
+          check-latest: true
+      - run: go test ./...
+
   search:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
+        with:
+          fetch-depth: 0 # the comparison needs the last release
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
