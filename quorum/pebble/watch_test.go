@@ -225,3 +225,16 @@ func TestUnreadableTableIsReportedAndDelaysNoFlush(t *testing.T) {
 		require.NotErrorIs(t, spaceError(s), syscall.EIO)
 	})
 }
+
+func TestSystemFilesComeAndGoUnnoticed(t *testing.T) {
+	dir := t.TempDir()
+	require.NoError(t, openWithTable(t, dir).Close())
+	for _, path := range glob(t, dir, "*") {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, "._"+filepath.Base(path)), []byte("foreign"), 0o600))
+	}
+	s := mustOpen(t, dir)
+	requireValue(t, s, "old", "v")
+	requireValue(t, s, "new", "v")
+	removeFiles(t, dir, "._*")
+	require.NoError(t, spaceError(s))
+}
