@@ -90,7 +90,7 @@ func (l *busyLog) requireWhole(dir string) {
 
 func needUnlink(t *testing.T) {
 	if runtime.GOOS != "linux" && runtime.GOOS != "darwin" {
-		t.Skip("needs a system on which open files can be deleted, and that tells the free space")
+		t.Skip("needs a system on which a file can be deleted or moved while it is written, and that tells the free space")
 	}
 }
 
