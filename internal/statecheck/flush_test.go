@@ -2,6 +2,8 @@ package statecheck_test
 
 import (
 	"bufio"
+	"bytes"
+	"errors"
 	"io"
 	"testing"
 
@@ -24,4 +26,22 @@ func TestStateNeedsNoFlush(t *testing.T) {
 	state, err := statecheck.State(unflushed("the last row"))
 	require.NoError(t, err)
 	require.Equal(t, "the last row", string(state))
+}
+
+func TestMachineMayKeepItsWriter(t *testing.T) {
+	var kept *bufio.Writer
+	require.NoError(t, statecheck.WriteBuffered(func(w io.Writer) error {
+		kept = bufio.NewWriter(w)
+		return nil
+	}, io.Discard))
+
+	var own, other bytes.Buffer
+	require.NoError(t, statecheck.WriteBuffered(func(w io.Writer) error {
+		_, err := io.WriteString(w, "other")
+		kept.Reset(&own)
+		_, _ = kept.WriteString("own") // Flush returns the error
+		return errors.Join(err, kept.Flush())
+	}, &other))
+	require.Equal(t, "own", own.String())
+	require.Equal(t, "other", other.String())
 }

@@ -7,6 +7,7 @@ import (
 	"io"
 	"runtime"
 	"strings"
+	"sync"
 	"sync/atomic"
 )
 
@@ -16,14 +17,22 @@ type Snapshotter interface {
 	Snapshot() (write func(w io.Writer) error, err error)
 }
 
-// WriteBuffered gives write a bufio.Writer and flushes it, as a raft.Node does. The buffer is a new
-// one, because a machine may keep it.
+// buffers has the memory for WriteBuffered, which a seed calls thousands of times.
+var buffers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, 64<<10) }}
+
+// WriteBuffered gives write a bufio.Writer and flushes it, as a raft.Node does. The Writer is a new
+// one, because a machine may keep it. Only its memory is used again.
 func WriteBuffered(write func(io.Writer) error, w io.Writer) error {
-	buffered := bufio.NewWriterSize(w, 64<<10)
-	if err := write(buffered); err != nil {
-		return err
+	owner := buffers.Get().(*bufio.Writer)
+	buffered := *owner
+	buffered.Reset(w)
+	err := write(&buffered)
+	if err == nil {
+		err = buffered.Flush()
 	}
-	return buffered.Flush()
+	buffered = bufio.Writer{} // if the machine has kept it, Reset gives it memory of its own
+	buffers.Put(owner)
+	return err
 }
 
 // State returns a snapshot of m.
