@@ -20,10 +20,11 @@ type Machine[M raft.StateMachine] struct {
 	// must then end.
 	New func() M
 	// Command returns a random command that Config.CheckCommand would accept. Use few names and small
-	// numbers, so that commands meet. Run also repeats commands, as a client does.
+	// numbers, so that commands meet. Run also repeats commands, as a client does. Let some commands add
+	// new names or IDs, so that the state can grow. For a date, use time.Now, which is virtual.
 	Command func(r *rand.Rand) []byte
-	// Check returns an error if the state breaks an invariant of yours. Run calls it after each command
-	// and after Restore.
+	// Check returns an error if the state breaks an invariant of yours. Run calls it after Restore, and
+	// after each command except in the long run.
 	Check func(m M) error
 }
 
@@ -35,8 +36,12 @@ type Machine[M raft.StateMachine] struct {
 // and snapshots: at the same times, a day later, in one batch, and from each snapshot. So a snapshot
 // must leave out what may differ, such as expired items that a machine deletes at any time.
 //
-// Run logs what it leaves out: the order of bytes if Snapshot does not sort, and the further methods
-// of a raft.DurableStateMachine.
+// A long run follows, with up to about 30,000 commands. It ends when the snapshot has 200 kB or more, or
+// no longer grows. A second machine repeats it, and a third one restores that snapshot. Run does not
+// shrink a failure of the long run.
+//
+// Run logs what it leaves out: large states if the commands lead to none, the order of bytes if Snapshot
+// does not sort, and the further methods of a raft.DurableStateMachine.
 func (m Machine[M]) Run(t *testing.T, seed uint64) {
 	t.Helper()
 	if m.New == nil || m.Command == nil {
@@ -57,7 +62,8 @@ type step struct {
 func (m Machine[M]) search(t *testing.T, seed uint64) string {
 	t.Helper()
 	v := &verifier[M]{Machine: m, t: t}
-	steps := m.draw(t, seed)
+	r := rand.New(rand.NewPCG(seed, 0))
+	steps := m.draw(t, r)
 	_ = v.withMachine(0, v.learnEmptyState) // verify reports the same errors
 	err := v.verify(steps, 1)
 	if v.durable {
@@ -67,7 +73,7 @@ func (m Machine[M]) search(t *testing.T, seed uint64) string {
 		t.Log("rafttest: " + statecheck.NoteUnsorted)
 	}
 	if err == nil {
-		return ""
+		return v.searchLarge(seed, steps, r)
 	}
 	steps, err = v.shrink(steps, err)
 	err = cmp.Or(v.verify(steps, 200), err) // or the order of a map could look like a fault of Restore
@@ -79,12 +85,13 @@ func (m Machine[M]) search(t *testing.T, seed uint64) string {
 	return text.String() + err.Error()
 }
 
-func (m Machine[M]) draw(t *testing.T, seed uint64) (steps []step) {
-	const commands = 60
-	r := rand.New(rand.NewPCG(seed, 0))
+// fewCommands is the number of commands with which the test checks every state.
+const fewCommands = 60
+
+func (m Machine[M]) draw(t *testing.T, r *rand.Rand) (steps []step) {
 	synctest.Test(t, func(*testing.T) {
 		began := time.Now()
-		for i := range commands {
+		for i := range fewCommands {
 			time.Sleep(time.Duration(r.Int64N(int64(2 * time.Second))))
 			s := step{data: slices.Clone(m.Command(r)), at: time.Since(began)}
 			if i > 0 && r.IntN(8) == 0 {

@@ -15,6 +15,11 @@ import (
 	"github.com/parley-go/parley/raft"
 )
 
+const (
+	askRandom = "Does Apply use random numbers, the order of a map, an address or a global variable?"
+	askLimit  = "Does Snapshot or Restore have a limit, such as a length of 16 bits or the 64 KiB of bufio.Scanner?"
+)
+
 // A verifier checks a state machine with given commands.
 type verifier[M raft.StateMachine] struct {
 	Machine[M]
@@ -23,21 +28,22 @@ type verifier[M raft.StateMachine] struct {
 	durable    bool
 	emptyState []byte // that each machine restores first, or nil
 
-	// What the first machine has done. states[i] is its state before steps[i].
-	steps           []step
-	results, states [][]byte
+	// What the first machine has done. states[i] is its state before steps[i]. A long run has only some.
+	steps   []step
+	results [][]byte
+	states  map[int][]byte
 }
 
 // verify compares the first machine with others, of which some replay the commands at the same times.
 func (v *verifier[M]) verify(steps []step, replays int) error {
-	v.steps, v.results, v.states = steps, nil, nil
+	v.steps, v.results, v.states = steps, nil, map[int][]byte{}
 	if err := v.withMachine(0, v.record); err != nil {
 		return err
 	}
 	oneByOne := func(m M) error { return v.replay(m, 0, 1) }
 	for range replays {
 		if err := v.withMachine(0, oneByOne); err != nil {
-			return fmt.Errorf("a second machine differs. Does Apply use random numbers, the order of a map, an address or a global variable?\n%w", err)
+			return fmt.Errorf("a second machine differs. %s\n%w", askRandom, err)
 		}
 	}
 	if err := v.withMachine(25*time.Hour+61_001*time.Millisecond, oneByOne); err != nil {
@@ -116,7 +122,7 @@ func (v *verifier[M]) record(m M) error {
 	if err != nil {
 		return err
 	}
-	v.states = append(v.states, state)
+	v.states[0] = state
 	var returned [][]byte
 	for i, s := range v.steps {
 		time.Sleep(s.at - time.Since(began))
@@ -155,7 +161,7 @@ func (v *verifier[M]) recordCommand(m M, i int) (result []byte, err error) {
 	if err != nil {
 		return nil, err
 	}
-	v.states, v.results = append(v.states, state), append(v.results, bytes.Clone(batch[0].Result))
+	v.states[i+1], v.results = state, append(v.results, bytes.Clone(batch[0].Result))
 	if err := v.compareState(m, i+1); err != nil {
 		return nil, fmt.Errorf("two snapshots of one state differ. Does Snapshot write random numbers, or compress a map that it has not sorted?\n%w", err)
 	}
@@ -221,9 +227,13 @@ func (v *verifier[M]) replay(m M, from, size int) error {
 }
 
 func (v *verifier[M]) compareState(m M, commands int) error {
+	want, recorded := v.states[commands]
+	if !recorded {
+		return nil
+	}
 	state, err := snapshotOf(m)
-	if err == nil && !v.compare.Same(m, v.states[commands], state) {
-		return fmt.Errorf("the state after command %d:\n%s", commands, v.difference(v.states[commands], state))
+	if err == nil && !v.compare.Same(m, want, state) {
+		return fmt.Errorf("the state after command %d:\n%s", commands, v.difference(want, state))
 	}
 	return err
 }
