@@ -15,6 +15,7 @@ const (
 	askDeterminism = "Does Apply use a clock, random numbers, the order of a map or a setting of its node?"
 	askHandlers    = "Does a handler check the state before Propose, mistake raft.ErrUncertain, or keep idempotency keys on its own node? " +
 		"The test repeats some calls of Do on other nodes."
+	askWork = "Does the work under a lease begin again when a process gets the lease a second time? Does it go on after an error?"
 )
 
 // A checker has what the replicas of a run share, and puts their failures into words. It is safe for

@@ -34,6 +34,7 @@ func TestCorrectServicesPass(t *testing.T) {
 		{"local results", startWithLocalResults},
 		{"durable", startDurable},
 		{"lazy deletion", startLazy},
+		{"leases", startLeading},
 	} {
 		t.Run(service.name, func(t *testing.T) {
 			sim.Seeds(t, 3, func(t *testing.T, seed uint64) { servertest.Run(t, seed, service.start) })

@@ -20,8 +20,8 @@
 // # Your own code
 //
 // Write and Read reach only a part of a service. Set [Node].Do to send requests of your own, and
-// [Node].Check to test an invariant after each Apply. For the dates in commands, use Server.Now,
-// which follows the wrong clocks of the test.
+// [Node].Check to test an invariant after each Apply. [Node].CheckHealed finds work that has stopped
+// without an error. For the dates in commands, use Server.Now, which follows the wrong clocks of the test.
 //
 // While the nodes run, the test compares their commands, their results and samples of their states.
 // For that it calls Snapshot often, and writes some snapshots only after the next command. It adds no
@@ -31,6 +31,11 @@
 // Before the actions, Server.Propose returns raft.ErrUncertain in four calls of ten, for 10 s. The
 // command is applied at once, up to 15 s later, or never. A task may end its node with that error.
 // Then one node replays its log, and one restarts from a snapshot.
+//
+// After that, the test revokes each lease that the service holds, again and again, until a process has
+// it a second time. So the function of Leases.Lead runs twice in that process. A service may also end
+// its node when it loses such a lease. The test takes at most eight leases, and none that the service
+// releases within a second.
 //
 // # What the test leaves out
 //
@@ -46,6 +51,9 @@
 //     the actions of a failure.
 //
 // Calls of Server.Node.Propose, and calls during the start of a node, lose no answers.
+//
+// States stay small, so use rafttest.Machine for the limits of Snapshot and Restore. The test compares
+// no replicas of groups that you add to Server.Host, and its operator does not change their members.
 //
 // # Faults
 //

@@ -2,6 +2,7 @@ package servertest
 
 import (
 	"bytes"
+	"fmt"
 	"path/filepath"
 	"slices"
 	"time"
@@ -63,20 +64,52 @@ func (c *cluster) loseDisks(*host) {
 	if members := c.members(); len(members) > 3 {
 		rack = oneOf(c.rand, rack, members[:3])
 	}
-	if c.dataSurvives(rack...) && !c.wouldRestoreBackup(rack) {
-		c.log.notef("the disks of %v are lost, and the nodes restart with empty ones", rack)
-		c.wipe(rack...)
+	if !c.dataSurvives(rack...) {
+		return
 	}
+	firstAreEmpty, dataAnswers := c.firstVotersLoseData(rack), c.dataAnswers(rack)
+	hasBackup := slices.ContainsFunc(c.firstVoters(), func(h *host) bool { return h.backup != nil })
+	if firstAreEmpty && hasBackup && !dataAnswers {
+		return // no node could tell this from a restore
+	}
+	if firstAreEmpty && dataAnswers && c.rand.IntN(2) == 0 && c.loseDisksWithBackup(rack) {
+		return
+	}
+	c.log.notef("the disks of %v are lost, and the nodes restart with empty ones", rack)
+	c.wipe(rack...)
 }
 
-// wouldRestoreBackup reports whether a first voter has Config.Raft.Backup set, and none would have the
-// data if these hosts lost their disks. The nodes cannot tell that from a restore, so they would go
-// back to the backup.
-func (c *cluster) wouldRestoreBackup(hosts []*host) bool {
-	first := filter(c.members(), func(h *host) bool { return slices.Contains(c.voters, h.name) })
-	hasBackup := func(h *host) bool { return h.backup != nil }
-	keepsData := func(h *host) bool { return !h.newDisk && !slices.Contains(hosts, h) }
-	return slices.ContainsFunc(first, hasBackup) && !slices.ContainsFunc(first, keepsData)
+// loseDisksWithBackup lets nodes lose their disks while Config.Raft.Backup is still set, as after a
+// restore long ago. It returns false if it gets no backup.
+func (c *cluster) loseDisksWithBackup(rack []*host) (done bool) {
+	p := rack[0].process()
+	if p == nil {
+		return false
+	}
+	backup, err := p.backup()
+	if err != nil {
+		return false
+	}
+	c.writes() // so that the backup is out of date
+	c.wipeWithBackup(fmt.Sprintf("the disks of %v are lost, while Config.Raft.Backup is set", rack), backup, rack...)
+	return true
+}
+
+// firstVoters returns the members that are among Config.Voters.
+func (c *cluster) firstVoters() []*host {
+	return filter(c.members(), func(h *host) bool { return slices.Contains(c.voters, h.name) })
+}
+
+// firstVotersLoseData reports whether there are first voters, and none has the data if these hosts lose
+// their disks.
+func (c *cluster) firstVotersLoseData(hosts []*host) bool {
+	first := c.firstVoters()
+	return len(first) > 0 && !slices.ContainsFunc(without(first, hosts...), func(h *host) bool { return !h.newDisk })
+}
+
+// dataAnswers reports whether these hosts reach another member with data for certain.
+func (c *cluster) dataAnswers(hosts []*host) bool {
+	return c.linksWork() && slices.ContainsFunc(without(c.withData(), hosts...), c.answers)
 }
 
 // dataSurvives reports whether another member has the data if these hosts lose their disks.
@@ -107,6 +140,7 @@ func (c *cluster) wipe(hosts ...*host) {
 	withData := c.withData()
 	if !c.isMajority(withData) {
 		c.majorityLost = true
+		c.load.keepReadingLatest()
 	}
 	if c.majorityLost && c.voters != nil && !slices.ContainsFunc(withData, c.answers) {
 		// Empty first voters that reach no node with data cannot tell this from the first start.

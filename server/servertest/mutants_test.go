@@ -31,6 +31,10 @@ func TestMutants(t *testing.T) {
 			File: "../new_group.go", Old: "return l.guard.obstacle()", New: `return ""`,
 		},
 		{
+			Test: test, Name: "first voters with a leftover backup start a second group", Seed: 67, Want: "invariant 1:(?s:.*)are lost, while Config.Raft.Backup is set",
+			File: "../new_group.go", Old: "return l.guard.restoreObstacle()", New: `return ""`,
+		},
+		{
 			Test: test, Name: "a new node misses the data from before the first start", Seed: 9, Want: "their states differ",
 			File: "../../raft/retention.go", Old: "r.target = max(1, ", New: "r.target = max(0, ",
 		},

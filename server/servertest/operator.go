@@ -161,7 +161,7 @@ func (c *cluster) replaceDisk(h *host) {
 	}
 	if p := h.process(); withBackup && p != nil {
 		if backup, err := p.backup(); err == nil {
-			c.replaceDiskWithBackup(h, backup)
+			c.wipeWithBackup("replace the disk of "+withRole(h)+", while Config.Raft.Backup is set", backup, h)
 			return
 		}
 	}
@@ -169,18 +169,22 @@ func (c *cluster) replaceDisk(h *host) {
 	c.wipe(h)
 }
 
-// replaceDiskWithBackup is a mistake, because a backup starts a new group. A node that is not among
+// wipeWithBackup is a mistake, because a backup starts a new group. A node that is not among
 // Config.Voters ignores the backup. Otherwise the status must name it.
-func (c *cluster) replaceDiskWithBackup(h *host, backup []byte) {
-	what := "replace the disk of " + withRole(h) + ", while Config.Raft.Backup is set"
-	c.begin(&fault{what: what, touches: []*host{h}, mayExit: true, word: "backup", onlyIfUnready: true, end: func() {
-		h.backup = nil
-		if h.member {
-			c.wipe(h)
+func (c *cluster) wipeWithBackup(what string, backup []byte, hosts ...*host) {
+	set := func(backup []byte) {
+		for _, h := range hosts {
+			h.backup = backup
+		}
+	}
+	c.begin(&fault{what: what, touches: hosts, mayExit: true, word: "backup", onlyIfUnready: true, end: func() {
+		set(nil)
+		if members := filter(hosts, func(h *host) bool { return h.member }); len(members) > 0 {
+			c.wipe(members...)
 		}
 	}})
-	h.backup = backup
-	c.wipe(h)
+	set(backup)
+	c.wipe(hosts...)
 }
 
 func (c *cluster) rollOut(*host) {

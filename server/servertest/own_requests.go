@@ -37,18 +37,15 @@ func (l *workload) sendOwnRequests(hosts []*host) {
 }
 
 func (l *workload) do(p *process, delay time.Duration, seed uint64) {
-	if !wait.Slept(l.ctx, delay) {
+	if !wait.Slept(l.ctx, delay) || l.idle() {
 		return
 	}
 	err := p.call(requestTimeout, func(ctx context.Context, p *process) error {
 		return p.Do(ctx, rand.New(rand.NewPCG(seed, 0)))
 	})
-	l.mu.Lock()
-	recovered := l.recovered
-	l.mu.Unlock()
 	switch {
 	case err == nil || !p.alive():
-	case recovered:
+	case l.wasRecovered():
 		l.log.omit("The test has ignored errors of Do after a recovery, because that may lose commands.")
 	default:
 		l.log.failf(ruleOwn, "Do fails on %v: %v\nThe latest commands are:\n%s\nIs the answer wrong? For a request that only fails, Do must return nil.\n%s",

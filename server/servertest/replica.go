@@ -132,7 +132,7 @@ func (r *replica) apply(commands []raft.Command, batch []command) error {
 func (r *replica) reportPanic(err *error, batch []command) {
 	if cause := recover(); cause != nil {
 		*err = fmt.Errorf("the state machine panics: %v", cause)
-		r.checker.log.failf(ruleReplicas, "on %s, %v\n%s\n%s", r.name(), *err, r.checker.list(batch), debug.Stack())
+		r.checker.log.failf(rulePanic, "on %s, %v\n%s\n%s", r.name(), *err, r.checker.list(batch), debug.Stack())
 	}
 }
 

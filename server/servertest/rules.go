@@ -3,10 +3,12 @@ package servertest
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -27,7 +29,8 @@ const (
 	ruleNamed      rule = "invariant 6: a status names a lasting fault, and advises no needless recovery"
 	ruleHealing    rule = "invariant 7: after the faults the cluster heals, and all nodes have exactly the acknowledged writes"
 	ruleReplicas   rule = "invariant 8: the same commands give the same results and states, also after a snapshot"
-	ruleOwn        rule = "invariant 9: Do and Check of the service return no error"
+	ruleOwn        rule = "invariant 9: Do, Check and CheckHealed of the service return no error"
+	rulePanic      rule = "invariant 9: the state machine does not panic"
 	ruleLog        rule = "invariant 10: Parley gives all nodes the same commands in the same order"
 
 	// These rules are for incidents.
@@ -36,8 +39,9 @@ const (
 )
 
 const (
-	maxOutage = 15 * time.Second
-	maxJobGap = 30 * time.Second
+	maxOutage  = 15 * time.Second
+	maxJobGap  = 30 * time.Second
+	maxHealing = 90 * time.Second
 )
 
 // checkRound compares what the members say with what they do. newFault is true if the only fault in
@@ -198,19 +202,56 @@ func (c *cluster) stopIfAllowed(h *host) (stopped bool) {
 
 // checkHealed checks a cluster whose faults have ended.
 func (c *cluster) checkHealed() {
-	const limit = 90 * time.Second
 	began := time.Now()
 	healed := func() bool {
 		c.forgetFormerNodes()
 		return c.load.jobRanSince(began) && c.allReady() && len(c.survey().calm) == len(c.members())
 	}
-	if c.within(limit, healed) {
+	if c.within(maxHealing, healed) {
 		return
 	}
 	if c.load.jobRanSince(began) {
-		c.failf(ruleHealing, "there has been no fault for %v, and some members still have problems", limit)
+		c.failf(ruleHealing, "there has been no fault for %v, and some members still have problems", maxHealing)
 	} else {
-		c.failf(ruleHealing, "there has been no fault for %v, and the job has not run", limit)
+		c.failf(ruleHealing, "there has been no fault for %v, and the job has not run", maxHealing)
+	}
+}
+
+// checkService calls Node.CheckHealed on each member of a cluster without faults, until it succeeds.
+func (c *cluster) checkService() {
+	if !slices.ContainsFunc(runningProcesses(c.members()), func(p *process) bool { return p.CheckHealed != nil }) {
+		return
+	}
+	if c.load.wasRecovered() {
+		c.log.omit("The test has not called CheckHealed after a recovery, because that may lose commands.")
+		return
+	}
+	c.load.paused.Store(true)
+	defer c.load.paused.Store(false)
+	var checks sync.WaitGroup
+	for _, h := range c.members() {
+		time.Sleep(time.Millisecond) // calls at one instant would make the run depend on the scheduler
+		checks.Go(func() { c.checkServiceOn(h) })
+	}
+	checks.Wait()
+}
+
+func (c *cluster) checkServiceOn(h *host) {
+	deadline := time.Now().Add(maxHealing)
+	err := errors.New("the node does not run")
+	passes := func() bool {
+		p, left := h.process(), time.Until(deadline)
+		switch {
+		case p == nil || left <= 0:
+			return false
+		case p.CheckHealed == nil:
+			return true
+		}
+		err = p.call(left, func(ctx context.Context, p *process) error { return p.CheckHealed(ctx) })
+		return err == nil
+	}
+	if !c.within(maxHealing, passes) {
+		c.failf(ruleOwn, "there has been no fault for %v, and CheckHealed fails on %v: %v\n%s", maxHealing, h, err, askWork)
 	}
 }
 

@@ -97,6 +97,7 @@ func TestAbandonedSampleEndsBeforeTheNextSnapshot(t *testing.T) {
 
 func TestPanicInASampleIsReported(t *testing.T) {
 	failure := servertest.Failure(t, 1, startWaiting(func(*server.Server) { panic("no encoder") }))
+	require.Contains(t, failure, "breaks invariant 9: the state machine does not panic")
 	require.Contains(t, failure, "the state machine panics: no encoder")
 }
 

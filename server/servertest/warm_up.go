@@ -9,8 +9,8 @@ import (
 const lossTime = 10 * time.Second
 
 // warmUp brings about what a service meets seldom under random faults: uncertain answers, a replay
-// of the log, and a snapshot that replaces an older state. It comes before the actions, so that no
-// other fault can be blamed.
+// of the log, a snapshot that replaces an older state, and a lease that returns to a process. It comes
+// before the actions, so that no other fault can be blamed.
 func (c *cluster) warmUp() {
 	c.rand = c.world.Rand("warm-up")
 	allowFailedTasks := func(allow bool) {
@@ -18,16 +18,17 @@ func (c *cluster) warmUp() {
 			h.supervisor.allowFailedTasks(allow)
 		}
 	}
-	allowFailedTasks(true) // a job may return the error of Propose
+	allowFailedTasks(true) // a job may return the error of Propose, or the loss of its lease
 	defer allowFailedTasks(false)
-	for _, step := range []func(){c.loseAnswers, c.replayLog, c.fallBehind} {
+	for _, step := range []func(){c.loseAnswers, c.replayLog, c.fallBehind, c.passLeasesAround} {
 		step()
-		if !c.within(90*time.Second, c.allServe) {
+		if !c.within(maxHealing, c.allServe) {
 			c.failf(ruleHealing, "there has been no fault for 90 s, and some members are not ready or cannot write")
 			return
 		}
 	}
 	_ = c.checkKeys() // the end of the run also reports reads that fail
+	c.checkService()
 }
 
 func (c *cluster) loseAnswers() {

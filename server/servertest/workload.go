@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/parley-go/parley/internal/wait"
@@ -18,6 +19,7 @@ const (
 	requestTimeout = 5 * time.Second
 	maxRequestGap  = 500 * time.Millisecond
 	jobPeriod      = 5 * time.Second
+	jobName        = "servertest"
 )
 
 // A workload is the clients and the periodic job of the service. It remembers what the service has
@@ -28,10 +30,12 @@ type workload struct {
 	checker *checker
 	ctx     context.Context // ends with stop
 	stop    context.CancelFunc
+	paused  atomic.Bool
 
 	mu           sync.Mutex
 	keys         int      // number of keys so far
 	acknowledged []string // in the order of the answers
+	oldKey       int      // the index in acknowledged that each read checks beside the latest
 	dropped      []string // got raft.ErrDropped
 	failures     []failedWrite
 	lastJob      time.Time // when the job has last done its work
@@ -60,12 +64,15 @@ func (l *workload) start(hosts []*host) {
 		for wait.Slept(l.ctx, randomDuration(r, maxRequestGap)) {
 			p, other := oneOf(r, hosts...).process(), oneOf(r, hosts...)
 			request := oneOf(r, l.writeAsClient, l.writeAsClient, l.writeThenReadOn(other), l.read)
-			if p != nil {
+			if p != nil && !l.idle() {
 				go func() { _ = p.call(requestTimeout, request) }() // errors are normal under faults
 			}
 		}
 	}()
 }
+
+// idle reports whether the workload is paused or stopped.
+func (l *workload) idle() bool { return l.paused.Load() || l.ctx.Err() != nil }
 
 func (l *workload) writeAsClient(ctx context.Context, p *process) error {
 	return l.writeKeyAsClient(ctx, p, l.newKey())
@@ -93,7 +100,7 @@ func (l *workload) writeThenReadOn(h *host) func(ctx context.Context, p *process
 				return err
 			})
 		}
-		if l.ctx.Err() != nil || !p.alive() {
+		if l.idle() || !p.alive() {
 			return nil
 		}
 		err := p.call(requestTimeout, func(ctx context.Context, p *process) error { return l.writeKeyAsClient(ctx, p, key) })
@@ -145,13 +152,9 @@ func (l *workload) newKey() string {
 	return fmt.Sprint("key", l.keys)
 }
 
-// read checks that a node has the latest and the first acknowledged key.
+// read checks that a node has the latest acknowledged key, and an old one.
 func (l *workload) read(ctx context.Context, p *process) error {
-	acknowledged, _ := l.outcomes()
-	if len(acknowledged) == 0 {
-		return nil
-	}
-	for _, key := range []string{acknowledged[len(acknowledged)-1], acknowledged[0]} {
+	for _, key := range l.keysToRead() {
 		found, err := p.Read(ctx, key)
 		if err != nil {
 			return err
@@ -161,6 +164,23 @@ func (l *workload) read(ctx context.Context, p *process) error {
 		}
 	}
 	return nil
+}
+
+func (l *workload) keysToRead() []string {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if len(l.acknowledged) == 0 {
+		return nil
+	}
+	return []string{l.acknowledged[len(l.acknowledged)-1], l.acknowledged[l.oldKey]}
+}
+
+// keepReadingLatest lets later reads check the key that is the latest now, in place of the first. A second
+// group that begins from a backup has the first key and its own latest one, but not this.
+func (l *workload) keepReadingLatest() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.oldKey = max(0, len(l.acknowledged)-1)
 }
 
 // outcomes returns the keys that must be stored, and those that must not.
@@ -174,17 +194,23 @@ func (l *workload) outcomes() (acknowledged, dropped []string) {
 func (l *workload) forgetAcknowledged(keep int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.acknowledged, l.recovered = slices.Clip(l.acknowledged[:keep]), true
+	l.acknowledged, l.oldKey, l.recovered = slices.Clip(l.acknowledged[:keep]), 0, true
+}
+
+func (l *workload) wasRecovered() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.recovered
 }
 
 // runJob runs the periodic job on one node. The job writes a key. It sets no deadline, as many
 // real jobs do not.
 func (l *workload) runJob(ctx context.Context, p *process) error {
-	return p.Server.Leases.Every(ctx, "servertest", jobPeriod, func(ctx context.Context, _ time.Time, token lease.Token) error {
+	return p.Server.Leases.Every(ctx, jobName, jobPeriod, func(ctx context.Context, _ time.Time, token lease.Token) error {
 		if ctx.Err() == nil && p.alive() {
 			l.checkToken(p, token)
 		}
-		if l.ctx.Err() != nil {
+		if l.idle() {
 			return nil
 		}
 		if l.write(ctx, p) != nil {
