@@ -65,9 +65,11 @@ func (c *cluster) checkApart(outsider *host) {
 }
 
 // recoverBesideGroup recovers or restores one member as the only voter, while the others keep running.
+// A recovered node begins a second history. A restored one must wait.
 func (c *cluster) recoverBesideGroup(h *host) {
 	replaceDisk := func() { c.wipe(h) }
-	if c.rand.IntN(2) == 0 {
+	recovers := c.rand.IntN(2) == 0
+	if recovers {
 		c.begin(&fault{what: "recover " + withRole(h) + ", while the other nodes keep running", touches: []*host{h}, end: replaceDisk})
 		c.terminate(h)
 		if err := c.recoverDisk(h); err != nil {
@@ -83,10 +85,23 @@ func (c *cluster) recoverBesideGroup(h *host) {
 	defer stopOutsiders(outsider)
 	time.Sleep(settleTime)
 	for _, side := range append(without(c.members(), h), outsider) {
-		c.checkReports(ruleOneHistory, side, diagnose.OtherCluster, noticeTime)
+		if recovers {
+			c.checkReports(ruleOneHistory, side, diagnose.OtherCluster, noticeTime)
+		} else {
+			c.checkNamesBackup(side)
+		}
+	}
+	if !recovers && writeOn(outsider, c.load.newKey()) {
+		c.failf(ruleOneHistory, "%v has started a group from its backup, beside nodes with newer data", outsider)
 	}
 	c.checkApart(outsider)
 	c.checkRound(false)
+}
+
+func (c *cluster) checkNamesBackup(h *host) {
+	if !c.within(noticeTime, func() bool { return strings.Contains(statusText(h), "backup") }) {
+		c.failf(ruleOneHistory, "%v has not named the backup for %v; it says: %s", h, noticeTime, statusText(h))
+	}
 }
 
 // startInOtherCluster starts an empty node of another cluster, which has the name of a member and a
