@@ -192,3 +192,50 @@ func FuzzDamage(f *testing.F) {
 		require.Subset(t, f.readable(), before)
 	})
 }
+
+func TestMissingNewestFilesStopOnlyTheirTopicUntilARepair(t *testing.T) {
+	withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {
+		f.add(9, "")
+		require.NoError(t, f.Close())
+		f.disk.RemoveAll(messageFile(2))
+		f.disk.RemoveAll(messageFile(3))
+		require.NoError(t, f.reopen())
+		err := f.tryAdd("")
+		require.ErrorIs(t, err, ErrCorrupt)
+		require.ErrorContains(t, err, messageFile(2))
+		require.ErrorContains(t, err, "docs/queues.md")
+		_, err = f.Append(t.Context(), "other", "", nil)
+		require.NoError(t, err)
+
+		found := f.inspect(true)
+		require.Len(t, found, 1)
+		require.Equal(t, messageFile(2), found[0].File)
+		require.EqualValues(t, 4, found[0].First)
+		f.add(4, "")
+		require.Empty(t, f.inspect(false))
+		require.Equal(t, []string{"1/1", "2/1", "3/1", "5/1", "6/1", "7/1", "8/1"}, f.consumeBriefly(Group{}, succeed))
+	})
+}
+
+// A repair writes a file with other positions than the next file expects.
+func TestRepairedFileShowsThatTheNextOneIsMissing(t *testing.T) {
+	withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {
+		f.add(6, "")
+		f.disk.FlipBit(messageFile(1), 2000, 0)
+		require.NotEmpty(t, f.inspect(true))
+		require.Empty(t, f.inspect(false))
+		require.Len(t, f.messages(Oldest), 5)
+		require.NoError(t, f.Close())
+		f.disk.RemoveAll(messageFile(2))
+		require.NoError(t, f.reopen())
+		require.ErrorIs(t, f.tryAdd(""), ErrCorrupt)
+	})
+}
+
+func TestOpenLogSealsTheFilesOfAnEarlierRelease(t *testing.T) {
+	f := loadFixture(t, "testdata/release3/log", 1, nil)
+	require.NoError(t, f.Close())
+	f.disk.RemoveAll(sampleFile(segment.Name(2)))
+	require.NoError(t, f.reopen())
+	require.Contains(t, f.Topics()[0].Damage, sampleFile(segment.Name(2)))
+}

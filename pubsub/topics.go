@@ -22,7 +22,7 @@ func (l *Log) openTopic(name string) error {
 }
 
 func withRepairAdvice(err error) error {
-	return fmt.Errorf("%w; restore the files, or use RepairLog", err)
+	return fmt.Errorf(`%w; restore the files, or use RepairLog (see "Damage" in docs/queues.md)`, err)
 }
 
 func (l *Log) newTopic(name string) *topic {

@@ -2,8 +2,9 @@
 // log after a crash, and a writer.
 //
 // A log is a sequence of files with increasing numbers: the segments. A segment has a
-// header (see [Header]), and then records (see [RecordHeader]). The packages that use it
-// define what the payload of a record means.
+// header (see [Header]), and then records (see [RecordHeader]). When the next segment
+// exists, it ends with a seal (see [Scanner.Sealed]). The packages that use it define what
+// the payload of a record means.
 package segment
 
 import (

@@ -1,7 +1,10 @@
 package segment_test
 
 import (
+	"errors"
 	"fmt"
+	"path/filepath"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -94,4 +97,53 @@ func TestFindFiles(t *testing.T) {
 		Spares:    []string{spare(2)},
 		Removable: []string{name(1), spare(10)},
 	}, f)
+}
+
+func TestSegmentThatRecordsFillGetsASeal(t *testing.T) {
+	d := faultdisk.New(1)
+	w := newWriter(d)
+	require.NoError(t, w.Begin([]byte("info 1"), 0))
+	write(t, w, string(make([]byte, w.Size()-w.End()-segment.RecordHeaderSize)))
+	d.SetCapacity(d.Used())
+	require.ErrorIs(t, w.Begin([]byte("info 2"), 0), segment.ErrNotBegun)
+	d.SetCapacity(0)
+	require.NoError(t, w.Begin([]byte("info 2"), 0))
+	d.Crash()
+	first, payloads := scan(t, d, 1)
+	require.Len(t, payloads, 1)
+	require.True(t, first.Sealed())
+	second, _ := scan(t, d, 2)
+	require.False(t, second.Sealed())
+}
+
+// Wherever Begin is interrupted, no seal is without its next segment, and SealFrom adds a missing one.
+func TestFaultAtEveryStepOfBegin(t *testing.T) {
+	for seed := range uint64(20) {
+		for step, finished := 1, false; !finished; step++ {
+			d := faultdisk.New(seed)
+			w := newWriter(d)
+			require.NoError(t, w.Begin([]byte("info 1"), 0))
+			write(t, w, "one")
+			if seed%2 == 0 {
+				d.CrashIn(step)
+				finished = w.Begin([]byte("info 2"), 0) == nil
+				d.Crash()
+			} else {
+				d.FailSync(step)
+				finished = w.Begin([]byte("info 2"), 0) == nil
+				d.FailSync(0)
+				d.Kill()
+			}
+			begun := slices.Contains(d.Files(), filepath.Join(dir, segment.Name(2)))
+			if begun {
+				last, _ := scan(t, d, 2)
+				w = newWriter(d)
+				require.NoError(t, errors.Join(d.SyncDir(dir), w.Resume(2, 4096, last), w.SealFrom(1)))
+				d.Crash()
+			}
+			first, payloads := scan(t, d, 1)
+			require.Equal(t, []string{"one"}, payloads)
+			require.Equal(t, begun, first.Sealed(), "seed %d, step %d", seed, step)
+		}
+	}
 }

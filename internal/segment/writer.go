@@ -172,7 +172,7 @@ func (w *Writer) Sync() error {
 }
 
 // Begin starts the next segment, with at least room bytes for records. It syncs the
-// old one first, because the new segment says where the old one ends.
+// old one first, because the new segment says where the old one ends. Then it seals it.
 func (w *Writer) Begin(info []byte, room int64) error {
 	if w.file == nil {
 		return w.begin(Header{Number: 1, Info: info}, room)
@@ -180,11 +180,14 @@ func (w *Writer) Begin(info []byte, room int64) error {
 	if err := w.Sync(); err != nil {
 		return err
 	}
-	old := w.file
+	if err := w.reserveSeal(); err != nil {
+		return errors.Join(ErrNotBegun, err)
+	}
+	old, salt, end := w.file, w.salt, w.end
 	if err := w.begin(Header{Number: w.number + 1, PrevEnd: w.end, PrevCRC: w.lastCRC, Info: info}, room); err != nil {
 		return err
 	}
-	return old.Close()
+	return errors.Join(w.sealPrevious(old, salt, end), old.Close())
 }
 
 // begin creates the next segment. It allocates the space and syncs the header before it
@@ -269,10 +272,7 @@ func initFile(f disk.File, head []byte, size int64) error {
 	if err := f.Allocate(size); err != nil {
 		return err
 	}
-	if _, err := f.WriteAt(head, 0); err != nil {
-		return err
-	}
-	return f.Sync()
+	return writeAndSync(f, head, 0)
 }
 
 // Free removes a segment, or keeps the file for a new one. Sync the directory before the

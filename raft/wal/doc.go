@@ -13,10 +13,10 @@
 // # Guarantees
 //
 //   - When Save returns nil, the batch is on the disk. It survives a crash of the process
-//     or of the machine.
+//     or of the machine, provided that nothing has deleted or replaced the files.
 //   - After a crash during Save, the log has the whole batch or nothing of it.
 //   - Damage is detected, and never ignored: Open returns a [CorruptError] with the file
-//     and the offset.
+//     and the offset. That includes a log whose newest files are missing.
 //   - After a failed write or sync, the Log does not try again, because the kernel may
 //     report success although data is lost. Open the directory again.
 //   - If the disk is full, Save returns an error before it writes anything. No
@@ -25,14 +25,15 @@
 //     that. The Log continues, because the memory of the node may be the last copy. It
 //     creates new files in any directory that is at its path. Without one it stays in the open
 //     file. Snapshots then fail if the directory was only moved, and end with the process if it
-//     was deleted. Open cannot tell that the last segment is missing.
+//     was deleted.
 //   - Only one process can open a directory. The lock ends with the process.
 //
 // # What to know
 //
 // A damaged directory is not repaired. Move all of it away, and start the node again:
 // package raft explains what happens if a disk is lost. Never remove single files, and never
-// restore a directory from a backup.
+// restore a directory from a backup. If the newest files are missing and no other node has
+// the data, [AcceptMissingEnd] keeps the rest.
 //
 // Open reads the directories of all earlier releases. It continues a log of release 1 in a
 // new file, which needs Config.SegmentSize of free space. Release 1 cannot read that file.

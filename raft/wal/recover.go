@@ -46,7 +46,7 @@ const (
 	checkAll
 )
 
-// recoverDir reads a directory.
+// recoverDir reads a directory. The caller decides about a missing end: see checkEnd.
 func recoverDir(fs disk.FS, dir string, check snapshotCheck) (*recovery, error) {
 	r := &recovery{fs: fs, dir: dir, check: check, nextIndex: 1}
 	if err := r.listFiles(); err != nil {
@@ -286,7 +286,7 @@ func (r *recovery) readSegment(i int, s *segment.Scanner) error {
 		if size := r.segments[i].size; size < minSegmentSize {
 			return r.corrupt(name, size, "the file was cut short")
 		}
-		r.report.Torn = torn
+		r.report.Torn, r.report.MissingEnd = torn, s.Sealed()
 	}
 	r.tail = s
 	return nil

@@ -14,6 +14,9 @@ type Report struct {
 	Bytes    int64 // size of these files
 	Records  int   // number of batches in these files
 	Torn     bool  // the last write was incomplete; its batch was not acknowledged
+	// MissingEnd means that the newest segments are missing, and that Open finds no other fault. Verify
+	// and Read then return a *CorruptError, but also describe what is left. See AcceptMissingEnd.
+	MissingEnd bool
 
 	// Identity says whose data this is. It is zero if no node has used the directory.
 	Identity    raft.Identity
@@ -56,5 +59,5 @@ func read(files disk.FS, dir string) (raft.State, Report, error) {
 	if err != nil {
 		return raft.State{}, Report{}, err
 	}
-	return raft.State{Hard: r.hard, Snapshot: r.report.Snapshot, Entries: r.entries}, r.report, nil
+	return raft.State{Hard: r.hard, Snapshot: r.report.Snapshot, Entries: r.entries}, r.report, r.checkEnd()
 }

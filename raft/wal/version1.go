@@ -12,7 +12,7 @@ import (
 // have no registry, and the header of its segments has no byte with the version.
 //
 // Files of version 1 are read as they are, and never converted. Open continues such a log in
-// a new segment, and compaction removes the old files like any others.
+// a new segment and seals the old ones. Compaction removes them like any others.
 const version1 = 1
 
 // firstSegmentVersion returns the version of the oldest segment of a log.

@@ -70,7 +70,8 @@ func removeAndSync(fsys disk.FS, dir string, names []string) error {
 	return fsys.SyncDir(dir)
 }
 
-// Open opens an existing Store. It reads the last file, but only the headers of the others.
+// Open opens an existing Store. It reads the last file. Of the others it reads only the headers,
+// unless it has to seal them.
 func Open(config Config) (*Store, error) { return start(config, (*Store).recoverFiles) }
 
 func start(config Config, prepare func(*Store) error) (*Store, error) {
@@ -128,6 +129,9 @@ func (s *Store) recoverFiles() error {
 	if c.lost != "" {
 		return s.corrupt(last.number, c.index.end, c.lost)
 	}
+	if c.scanner.Sealed() {
+		return s.corrupt(last.number+1, 0, "the file is missing")
+	}
 	last.index, s.unsynced = c.index, *c.index
 	s.current, s.id, s.torn = last, last.storeID, c.torn
 	if damage := c.index.damage(); len(damage) > 0 {
@@ -140,8 +144,15 @@ func (s *Store) recoverFiles() error {
 	if err := s.writer.Resume(last.number, int64(len(c.data)), c.scanner); err != nil {
 		return err
 	}
+	if err := s.writer.SealFrom(s.files[max(len(s.files)-1-maxSealedAtOpen, 0)].number); err != nil {
+		return err
+	}
 	return s.writeEmptyRecord()
 }
+
+// maxSealedAtOpen is the number of files before the last one to which Open adds missing seals. It has
+// to read such a file, and a Store of an earlier release may have thousands.
+const maxSealedAtOpen = 4
 
 func (s *Store) readHeader(number uint64) (*file, error) {
 	data, err := s.readFile(number, 0, segment.HeaderSize)

@@ -22,7 +22,7 @@ func (v *Salvage) Replace(fsys disk.FS) (kept string, err error) {
 	if err != nil {
 		return "", err
 	}
-	return kept, writeAtomically(fsys, v.Path, v.encode())
+	return kept, writeAtomically(fsys, v.Path, v.encode(v.sealed))
 }
 
 func (s *Store) keepCopy(number uint64) (path string, err error) {

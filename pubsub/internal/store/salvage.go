@@ -24,7 +24,8 @@ type Salvage struct {
 	Entries []Entry // without gaps; the lost ones have no data
 	Damage  []Damage
 
-	file *file
+	file   *file
+	sealed bool // a later file has existed
 }
 
 // Lost reports whether the entry only holds the place of one that was damaged.
@@ -65,14 +66,18 @@ func (v *Salvage) loseRest(following *file, size int64, reason string) {
 }
 
 // encode returns an intact file with the entries.
-func (v *Salvage) encode() []byte {
+func (v *Salvage) encode(sealed bool) []byte {
 	f := &file{version: version, first: v.file.first, previousTime: v.file.previousTime, storeID: v.file.storeID}
 	var payloads [][]byte
 	for _, e := range v.Entries {
 		payloads = append(payloads, append(f.appendPrefix(nil, e.Offset, e.Time), e.Data...))
 	}
 	header := segment.Header{Number: v.file.number, PrevEnd: v.file.previousEnd, Salt: rng.Uint64(), Info: f.encodeInfo()}
-	return segment.EncodeFile(header, kind, append(payloads, f.appendCount(nil, v.end())))
+	data := segment.EncodeFile(header, kind, append(payloads, f.appendCount(nil, v.end())))
+	if sealed {
+		return segment.AppendSeal(data, header.Salt)
+	}
+	return data
 }
 
 // maxMissingFiles keeps a file of another Store from causing an endless repair.
@@ -114,14 +119,34 @@ func Walk(config Config, minEnd uint64, visit func(*Salvage) error) error {
 		if err != nil {
 			return err
 		}
-		if v.file.number == highest && v.end() < minEnd {
+		v.sealed = v.sealed || v.file.number < highest
+		if !v.sealed && v.end() < minEnd {
 			v.lose(minEnd, "the newest entries are missing")
 		}
 		if err := visit(v); err != nil {
 			return err
 		}
 	}
+	if v.sealed {
+		return visit(s.salvageMissingEnd(v, minEnd))
+	}
 	return nil
+}
+
+// salvageMissingEnd returns a replacement for the files that have followed the last one. Nothing says
+// how many entries they had. It loses at least one, so that readers see the place of the loss.
+func (s *Store) salvageMissingEnd(last *Salvage, minEnd uint64) *Salvage {
+	v := &Salvage{Path: s.path(last.file.number + 1), file: last.nextFile()}
+	v.lose(max(minEnd, v.end()+1), "the file is missing; the loss may include later offsets, which new entries get again")
+	return v
+}
+
+// nextFile describes a file that continues this one.
+func (v *Salvage) nextFile() *file {
+	return &file{
+		number: v.file.number + 1, version: version, first: v.end(), storeID: v.file.storeID,
+		previousTime: v.lastTime(), previousEnd: int64(len(v.encode(false))),
+	}
 }
 
 // listSegments returns the numbers of all segments in order, also those before a gap.
@@ -149,7 +174,7 @@ func (s *Store) salvage(f, adjacent, following *file) (*Salvage, error) {
 		return nil, err
 	}
 	v.fill(c.index.next)
-	v.Damage = c.index.damage()
+	v.Damage, v.sealed = c.index.damage(), c.scanner.Sealed()
 	if c.head.corrected {
 		v.Damage = append(v.Damage, Damage{Reason: "one bit of the header is wrong"})
 	}
@@ -178,8 +203,7 @@ func (s *Store) salvageWithoutHeader(number uint64, previous *Salvage, following
 	v := &Salvage{Path: s.path(number), file: f}
 	switch {
 	case previous != nil:
-		f.first, f.previousTime, f.storeID = previous.end(), previous.lastTime(), previous.file.storeID
-		f.previousEnd, firstIsKnown = int64(len(previous.encode())), len(previous.Damage) == 0
+		v.file, firstIsKnown = previous.nextFile(), len(previous.Damage) == 0
 	case number > 1:
 		f.first = max(minEnd, 1)
 		if following != nil {
