@@ -105,7 +105,7 @@ func TestDeletedFilesAreAnErrorAndTheNodesKeepRunning(t *testing.T) {
 	simulate(t, 1, []string{"a", "b", "c"}, nil, func(t *testing.T, s *site) {
 		files := machine.Of(s.machines["c"]).Disk.(interface{ Unwrap() *faultdisk.Disk }).Unwrap()
 		files.RemoveAll("/data")
-		require.Contains(t, s.requireFirstProblem("c", diagnose.StorageFailed), "taken a backup from it")
+		require.Contains(t, s.requireFirstProblem("c", diagnose.StorageFailed), "Replace a disk")
 		require.Contains(t, s.requireFirstProblem("a", diagnose.MemberUnhealthy), "c is unhealthy")
 		require.ErrorIs(t, s.servers["a"].Host.CanStop(s.within(time.Minute)), raft.ErrUnsafe)
 

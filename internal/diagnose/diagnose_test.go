@@ -17,6 +17,7 @@ import (
 
 	"github.com/parley-go/parley/gossip"
 	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/tcp"
@@ -228,5 +229,27 @@ func TestOnlyAFailedMeasurementIsAProblem(t *testing.T) {
 		require.Equal(t, StorageFailed, problems[0].Kind)
 		require.Contains(t, problems[0].Text, want)
 		require.NoError(t, errors.Join(RestartError(problems), ReadyError(problems)), "a probe must not restart the node")
+	}
+}
+
+func TestAdviceForLostFilesAgreesWithCanStop(t *testing.T) {
+	status := unreadyNode{}.Status()
+	for name, test := range map[string]struct {
+		err       error
+		voter     bool
+		tolerance int
+		advice    string
+	}{
+		"healthy majority":         {disk.Lost("data"), true, 0, "Replace a disk"},
+		"no majority":              {disk.Lost("data"), true, -1, "do not stop it"},
+		"learner":                  {disk.Lost("data"), false, 0, "Replace a disk"},
+		"learner without majority": {disk.Lost("data"), false, -1, "take a backup"},
+		"another Storage":          {fs.ErrNotExist, true, 0, "take a backup"},
+	} {
+		self := raft.MemberHealth{Node: status.Node, Voter: test.voter, Problem: "lost"}
+		health := &raft.Health{Leader: "other", FailureTolerance: test.tolerance, Members: []raft.MemberHealth{self}}
+		advice := failedStorage(RaftFacts{Status: status, SpaceErr: test.err, Health: health})[0].Advice
+		require.Contains(t, advice, test.advice, name)
+		require.Equal(t, health.CanStop(status.Node) != nil, strings.Contains(advice, "do not stop"), name)
 	}
 }

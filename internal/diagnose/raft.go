@@ -123,8 +123,7 @@ func failedStorage(f RaftFacts) []Problem {
 	case err == nil, f.Status.Failure != nil, errors.Is(err, raft.ErrClosed):
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
-		p.Text = "the files of " + adminapi.Name(f.Status.Node) + " are lost, and its memory may be the last copy"
-		p.Advice = "do not stop it before you have taken a backup from it, for each group, with parley backup -part NAME FILE"
+		p.Text, p.Advice = describeLostFiles(f)
 	case errors.Is(err, errors.ErrUnsupported), errors.Is(err, context.DeadlineExceeded): // the node itself reports a disk that hangs
 		return nil
 	default:
@@ -132,6 +131,25 @@ func failedStorage(f RaftFacts) []Problem {
 		p.Advice = "take a backup from the running node with parley backup, and check its disk"
 	}
 	return []Problem{p.withError(err)}
+}
+
+// describeLostFiles says what to do with a running node that has lost its files. The advice agrees with
+// Health.CanStop, whose answer is on the same page.
+func describeLostFiles(f RaftFacts) (text, advice string) {
+	const (
+		lastCopy = ", and its memory may be the last copy"
+		backup   = "a backup from it, for each group, with parley backup -part NAME FILE"
+	)
+	text = "the files of " + adminapi.Name(f.Status.Node) + " are lost"
+	switch {
+	case f.Health == nil || f.Health.CanStop(f.Status.Node) != nil:
+		return text + lastCopy, "do not stop it before you have taken " + backup
+	case f.Health.FailureTolerance < 0, // a learner may always stop
+		!errors.Is(f.SpaceErr, disk.ErrLost): // the other members would not report this kind of loss
+		return text + lastCopy, "take " + backup
+	}
+	return text + ", but a healthy majority has the data",
+		`put them back, or follow "Replace a disk" in docs/raft-operations.md when parley can-stop agrees`
 }
 
 func noData() Problem {
