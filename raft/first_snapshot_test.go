@@ -43,6 +43,13 @@ func TestOnlyVoterTakesASnapshotForNewNodes(t *testing.T) {
 			return nil
 		}
 	}
+	failOnce := func() func(context.Context) error {
+		failure := errNoState
+		return func(context.Context) error {
+			defer func() { failure = nil }()
+			return failure
+		}
+	}
 	for name, test := range map[string]struct {
 		before    func(context.Context) error
 		disabled  bool
@@ -53,8 +60,8 @@ func TestOnlyVoterTakesASnapshotForNewNodes(t *testing.T) {
 		"fast":               {before: delay(0), timeouts: []time.Duration{5 * time.Second}, snapshots: 1, copied: true},
 		"slow":               {before: delay(20 * time.Second), timeouts: []time.Duration{time.Minute}, snapshots: 1, copied: true},
 		"slower than a call": {before: delay(2 * time.Second), timeouts: []time.Duration{time.Second, time.Minute}, snapshots: 1, copied: true},
-		"hanging":            {before: delay(time.Hour), timeouts: []time.Duration{5 * time.Second}, snapshots: 1},
-		"refused":            {before: func(context.Context) error { return errNoState }, timeouts: []time.Duration{time.Second}, snapshots: 1},
+		"without progress":   {before: delay(2 * time.Minute), timeouts: []time.Duration{5 * time.Second, time.Hour}, snapshots: 1, copied: true},
+		"refused once":       {before: failOnce(), timeouts: []time.Duration{time.Second, time.Second}, snapshots: 2, copied: true},
 		"disabled":           {disabled: true, timeouts: []time.Duration{time.Second}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -90,7 +97,7 @@ func TestOnlyVoterTakesASnapshotForNewNodes(t *testing.T) {
 				require.NoError(t, a.Status().SnapshotFailure)
 				require.Equal(t, test.snapshots, filled.calls)
 			})
-			require.Equal(t, !test.copied && !test.disabled, bytes.Contains(log.Bytes(), []byte("added without a snapshot")))
+			require.NotContains(t, log.String(), "added without a snapshot")
 		})
 	}
 }
@@ -146,6 +153,7 @@ func TestStubOfSnapshotLosesNoCommand(t *testing.T) {
 				require.NoError(t, b.Barrier(ctx))
 				require.Equal(t, []string{"x"}, added.applied())
 				require.NoError(t, a.Status().SnapshotFailure)
+				require.Contains(t, a.Status().DivergenceReason, "without a snapshot")
 
 				w.Crash("a")
 				require.NoError(t, a.Close())
@@ -216,40 +224,26 @@ func TestDurableStateReachesANewNode(t *testing.T) {
 	}
 }
 
-func TestLateFailureOfTheSnapshotForNewNodes(t *testing.T) {
-	for name, test := range map[string]struct {
-		piece    []byte // is written each second
-		attempts int    // of AddVoter
-	}{
-		"after the change":     {nil, 1},
-		"during the next call": {make([]byte, 128<<10), 2},
-	} {
-		t.Run(name, func(t *testing.T) {
-			sim.Run(t, noFaults, func(w *sim.World) {
-				t := w.T()
-				write := func(w io.Writer) error {
-					for range 8 {
-						time.Sleep(time.Second)
-						must(w.Write(test.piece))
-					}
-					return errNoState
-				}
-				machine := &stubbedRecorder{snapshot: func() (func(io.Writer) error, error) { return write, nil }}
-				a, b := startPair(w, raft.Config{Storage: raft.NewMemoryStorage()}, machine, &recorder{})
-				defer a.Close()
-				defer b.Close()
-				require.NoError(t, a.Ready(t.Context()))
-				for i := range test.attempts {
-					ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
-					err := a.AddVoter(ctx, "b")
-					cancel()
-					require.Equal(t, i == test.attempts-1, err == nil, "%v", err)
-				}
-				time.Sleep(10 * time.Second)
-				require.NoError(t, a.Status().SnapshotFailure)
-			})
-		})
-	}
+func TestLateFailureOfTheSnapshotForNewNodesEndsTheNextCall(t *testing.T) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t := w.T()
+		write := func(io.Writer) error {
+			time.Sleep(8 * time.Second)
+			return errNoState
+		}
+		machine := &stubbedRecorder{snapshot: func() (func(io.Writer) error, error) { return write, nil }}
+		a, b := startPair(w, raft.Config{Storage: raft.NewMemoryStorage()}, machine, &recorder{})
+		defer a.Close()
+		defer b.Close()
+		require.NoError(t, a.Ready(t.Context()))
+		for _, want := range []error{context.DeadlineExceeded, errNoState} {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+			require.ErrorIs(t, a.AddVoter(ctx, "b"), want)
+			cancel()
+		}
+		time.Sleep(10 * time.Second)
+		require.NoError(t, a.Status().SnapshotFailure)
+	})
 }
 
 func TestOldFailureDoesNotSkipTheSnapshotForNewNodes(t *testing.T) {

@@ -22,9 +22,11 @@ type measuredStorage struct {
 	*raft.MemoryStorage
 	delay time.Duration
 	err   atomic.Pointer[error]
+	calls atomic.Int64
 }
 
 func (s *measuredStorage) DiskSpace() (free, total uint64, err error) {
+	s.calls.Add(1)
 	time.Sleep(s.delay)
 	if err := s.err.Load(); err != nil {
 		return 0, 0, *err
@@ -133,5 +135,27 @@ func TestHealthDoesNotWaitForLostFiles(t *testing.T) {
 		health := must(leader.Health(w.T().Context()))
 		require.Less(w.T(), time.Since(began), raft.DefaultElection/2)
 		require.Negative(w.T(), health.FailureTolerance)
+	})
+}
+
+func TestNodeChecksItsFilesOnlyAfterASaveOrAFailure(t *testing.T) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t, storage := w.T(), &measuredStorage{MemoryStorage: raft.NewMemoryStorage(), delay: time.Second}
+		node := must(raft.Start(raft.Config{Transport: w.Join("a"), Storage: storage, StateMachine: &recorder{}, Voters: abc[:1]}))
+		defer node.Close()
+		for range 150 {
+			must(node.Propose(t.Context(), nil))
+			time.Sleep(time.Second)
+		}
+		time.Sleep(5 * time.Minute)
+		require.EqualValues(t, 3, storage.calls.Load())
+
+		storage.err.Store(&errLostFiles)
+		must(node.Propose(t.Context(), nil))
+		time.Sleep(5 * time.Second)
+		require.ErrorIs(t, node.Status().StorageFailure, fs.ErrNotExist)
+		storage.err.Store(nil)
+		time.Sleep(65 * time.Second)
+		require.NoError(t, node.Status().StorageFailure)
 	})
 }

@@ -23,6 +23,7 @@ type machine struct {
 	sessions *sessions.Table
 	entries  int   // applied since the last snapshot
 	bytes    int64 // their size
+	unread   bool  // StateMachine.Restore has read nothing of the last snapshot, which has data
 
 	// The present batch.
 	commands       []Command
@@ -177,10 +178,36 @@ func (m *machine) restore(info SnapshotInfo) error {
 	if m.durable.applied >= info.Index {
 		return snapshot.ReadSessions(io.NewSectionReader(r, 0, r.Size()), r.Size(), m.sessions)
 	}
-	if err := snapshot.Restore(r, r.Size(), m.sessions, m.config.StateMachine.Restore); err != nil {
+	if err := snapshot.Restore(r, r.Size(), m.sessions, m.restoreState); err != nil {
 		return err
 	}
 	return m.durable.checkpoint(info.Index)
+}
+
+// restoreState calls StateMachine.Restore, and sets unread.
+func (m *machine) restoreState(data io.Reader) error {
+	in := &observedReader{r: data}
+	if err := m.config.StateMachine.Restore(in); err != nil {
+		return err
+	}
+	m.unread = false
+	if !in.used {
+		n, _ := data.Read(make([]byte, 1)) // the caller reads the rest, and verifies the checksum
+		m.unread = n > 0
+	}
+	return nil
+}
+
+// An observedReader remembers whether it has returned data.
+type observedReader struct {
+	r    io.Reader
+	used bool
+}
+
+func (o *observedReader) Read(b []byte) (int, error) {
+	n, err := o.r.Read(b)
+	o.used = o.used || n > 0
+	return n, err
 }
 
 // result returns the result of an entry of the last batch.
@@ -196,7 +223,10 @@ func (m *machine) result(position uint64) ([]byte, error) {
 func (m *machine) writeSnapshot(ctx context.Context, info SnapshotInfo, table []byte, write func(io.Writer) error) error {
 	w, err := m.config.Storage.CreateSnapshot(info)
 	if err != nil {
-		_ = write(failedWriter{err}) // so that it releases what Snapshot has acquired
+		// The call also releases what Snapshot has acquired. A stub does not need the storage.
+		if writeErr := write(failedWriter{err}); isStub(writeErr) {
+			return writeErr
+		}
 		return err
 	}
 	defer func() { _ = w.Abort() }() // does nothing after Commit

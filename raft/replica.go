@@ -79,7 +79,9 @@ type replica struct {
 	spaceCall *spaceCall // nil if none is running
 
 	lateSpace  lateSpace
+	files      fileCheck
 	background backgroundProgress
+	divergence divergence
 
 	workers sync.WaitGroup // all goroutines of the node
 }
@@ -261,6 +263,7 @@ func (r *replica) tick(out *outbox) {
 		r.retention.tick(now)
 		r.server.CloseIdle(now, openSnapshotTimeout*r.config.Election, r.retention.isHeld)
 		r.checkProgress(now)
+		r.checkFiles(now)
 		r.warnIfStuck()
 		r.sampleBackgroundWork(now)
 		r.repeatFailedWork(now)

@@ -91,6 +91,7 @@ func (r *replica) installSnapshot(info SnapshotInfo) {
 	r.core.SnapshotInstalled(now, info)
 	r.unapplied, r.unappliedIndex = 0, info.Index
 	r.log.add(slog.LevelInfo, "snapshot restored", slog.Uint64("index", info.Index))
+	r.checkRestored(info.Index)
 	for _, w := range r.waiters.TakeProposed(info.Index, info.Term, nil) {
 		if w.Index > info.Index {
 			w.Finish(nil, errReplaced)

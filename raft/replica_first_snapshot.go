@@ -1,7 +1,6 @@
 package raft
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,19 +12,15 @@ import (
 	"github.com/parley-go/parley/raft/core"
 )
 
-// A firstSnapshotWait delays a membership change until the only voter has a snapshot. Its state
-// machine may have data from before the first start, which is in no entry. After a snapshot, entry 1
-// is gone, so every new node copies the snapshot.
+// A membership change waits until the only voter has a snapshot. Its state machine may have data from
+// before the first start, which is in no entry. After a snapshot, entry 1 is gone, so every new node
+// copies the snapshot.
 //
-// The change goes on if the snapshot fails or hangs, because most state machines begin empty and
-// need no snapshot. While the snapshot makes progress, only the context ends the wait.
-type firstSnapshotWait struct {
-	next      Membership
-	idleLimit time.Duration // for a snapshot without progress
-	began     time.Duration
-}
+// The change goes on without the snapshot only if StateMachine.Snapshot is a stub, because most state
+// machines begin empty and need none. Any other failure ends the change, and otherwise only the
+// context ends the wait.
 
-// A firstSnapshot is the request of a firstSnapshotWait to the applier. Unless the log or a caller
+// A firstSnapshot is the request of a membership change to the applier. Unless the log or a caller
 // needs that snapshot too, it is optional: its failure is no failure of the node.
 type firstSnapshot struct {
 	due      bool
@@ -33,82 +28,123 @@ type firstSnapshot struct {
 	failedAt time.Duration
 }
 
+// A stubError means that StateMachine.Snapshot has failed, has panicked or has written nothing, as
+// it may in a program that never needs a snapshot.
+type stubError struct{ error }
+
+func (e stubError) Unwrap() error { return e.error }
+
+func isStub(err error) bool { return errors.As(err, new(stubError)) }
+
 var errEmptySnapshot = errors.New("it has written nothing")
 
+const stubAdvice = "if the state machine needs no snapshots, set Config.DisableSnapshots"
+
 // trySnapshot calls the Snapshot method of a machine for an optional snapshot. That method may be a
-// stub, if the program never needs a snapshot. So a panic becomes an error, and so does a snapshot
-// without data, which must not replace the log. The meter counts what write writes.
-func trySnapshot(machine StateMachine, meter *progressMeter) (write func(io.Writer) error, err error) {
-	defer recoverAsError(&err)
+// stub. So a panic becomes an error, and so does a snapshot without data, which must not replace the log.
+func trySnapshot(machine StateMachine) (write func(io.Writer) error, err error) {
+	defer recoverAsStub(&err)
 	writeState, err := machine.Snapshot()
-	return func(w io.Writer) (err error) {
-		defer recoverAsError(&err)
-		err = withBuffer(writeState)(w)
-		if err == nil && meter.written.Load() == 0 {
-			return errEmptySnapshot
+	if err != nil {
+		return nil, stubError{err}
+	}
+	return func(w io.Writer) error {
+		out := &observedWriter{w: w}
+		err := tryWrite(writeState, out)
+		switch {
+		case out.err != nil: // the cause is the storage, also if the function has panicked over it
+			return out.err
+		case err == nil && !out.used:
+			return stubError{errEmptySnapshot}
 		}
 		return err
-	}, err
+	}, nil
 }
 
-// recoverAsError stores a panic in err. It must be deferred.
-func recoverAsError(err *error) {
+func tryWrite(write func(io.Writer) error, w io.Writer) (err error) {
+	defer recoverAsStub(&err)
+	return withBuffer(write)(w)
+}
+
+// recoverAsStub stores a panic in err. It must be deferred.
+func recoverAsStub(err *error) {
 	if cause := recover(); cause != nil {
-		*err = fmt.Errorf("panic: %v", cause)
+		*err = stubError{fmt.Errorf("panic: %v", cause)}
 	}
+}
+
+// An observedWriter remembers whether it was used, and its last error.
+type observedWriter struct {
+	w    io.Writer
+	used bool
+	err  error
+}
+
+func (o *observedWriter) Write(b []byte) (int, error) {
+	n, err := o.w.Write(b)
+	o.used, o.err = true, err
+	return n, err
 }
 
 // waitForFirstSnapshot returns nil when the change to a membership may begin. If ctx ends before,
 // the snapshot goes on, and the next call waits for the same one.
 func (r *replica) waitForFirstSnapshot(ctx context.Context, next Membership) error {
-	w := firstSnapshotWait{next: next, idleLimit: minBackgroundStall, began: r.host.now()}
-	if deadline, ok := ctx.Deadline(); ok {
-		w.idleLimit = min(w.idleLimit, time.Until(deadline)/2) // leaves time for the change
-	}
-	w.idleLimit = max(w.idleLimit, stallTimeout*r.config.Election)
-	err := r.poll(ctx, "the snapshot for the new nodes is not complete", func(view) bool { return r.advanceFirstSnapshot(&w) })
-	if err != nil {
-		return fmt.Errorf("%w: %w", err, core.ErrNotReady)
+	r.forgetOldFailure()
+	var failure error
+	err := r.poll(ctx, "the snapshot for the new nodes is not complete", func(view) (done bool) {
+		done, failure = r.advanceFirstSnapshot(next)
+		return done
+	})
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: %w; %s", err, core.ErrNotReady, stubAdvice)
+	case failure != nil:
+		return fmt.Errorf("raft: no node was added, because the snapshot for the new nodes has failed: %w; try again, or, %s", failure, stubAdvice)
 	}
 	return nil
 }
 
-// advanceFirstSnapshot asks for the snapshot if that is necessary, and reports whether the wait is over.
-func (r *replica) advanceFirstSnapshot(w *firstSnapshotWait) (done bool) {
+// forgetOldFailure lets a new wait try again, because the cause may have gone. It keeps the recent
+// result of a stub, which may take longer than each call allows.
+func (r *replica) forgetOldFailure() {
+	now := r.lock()
+	defer r.mu.Unlock()
+	if first := &r.applier.first; !isStub(first.failure) || now-first.failedAt > minBackgroundStall {
+		first.failure = nil
+	}
+}
+
+// advanceFirstSnapshot asks for the snapshot if that is necessary, and reports whether the wait is
+// over. After an error, the change must not begin.
+func (r *replica) advanceFirstSnapshot(next Membership) (done bool, err error) {
 	now := r.lock()
 	defer r.flushAndUnlock(now, nil)
-	if !r.needsFirstSnapshot(w.next) {
-		return true
-	}
-	work, meter := &r.applier.snapshot, &r.background.snapshot
-	if r.core.CommitIndex() == 0 {
-		w.began = now // the change itself has to wait for the first entry
-	}
-	idle, limit := now-w.began, w.idleLimit
-	if work.running {
-		idle = meter.idleTime(now)
-		limit += time.Duration(meter.written.Load()/slowDiskRate) * time.Second // to sync these bytes
+	if !r.needsFirstSnapshot(next) {
+		return true, nil
 	}
 	first := &r.applier.first
-	if now-first.failedAt > minBackgroundStall {
-		first.failure = nil // its cause may have gone
-	}
-	cause := cmp.Or(work.failure, first.failure)
+	cause := first.failure
 	first.failure = nil
-	if errors.Is(cause, errEmptySnapshot) {
-		return true // the machine has no data for the new nodes
+	switch {
+	case isStub(cause):
+		r.skipFirstSnapshot(cause)
+		return true, nil
+	case cause != nil:
+		return true, cause
 	}
-	if cause == nil && idle >= limit {
-		cause = fmt.Errorf("it has made no progress for %v", idle.Round(time.Millisecond))
-	}
-	if cause != nil {
-		r.log.add(slog.LevelWarn, "nodes are added without a snapshot, so they lack any data from before the first start", slog.Any("error", cause))
-		return true
-	}
-	if !work.running && r.applier.index > 0 {
+	if !r.applier.snapshot.running && r.applier.index > 0 {
 		first.due = true
 	}
-	return false
+	return false, nil
+}
+
+// skipFirstSnapshot reports that a change goes on without the snapshot. The caller holds mu.
+func (r *replica) skipFirstSnapshot(cause error) {
+	const text = "nodes are added without a snapshot, so they lack any data from before the first start"
+	r.divergence.skipped = fmt.Sprintf("%s: StateMachine.Snapshot: %v", text, cause)
+	if !errors.Is(cause, errEmptySnapshot) { // a machine without data may write nothing
+		r.log.add(slog.LevelWarn, text, slog.Any("error", cause))
+	}
 }
 
 // needsFirstSnapshot reports whether this node is the only voter, and would send its log from entry 1
@@ -118,7 +154,10 @@ func (r *replica) needsFirstSnapshot(next Membership) bool {
 	if r.config.DisableSnapshots || c.Role() != core.Leader || c.FirstIndex() > 1 || r.stats.Snapshots > 0 {
 		return false
 	}
-	present := c.Membership()
+	return growsFromOneVoter(c.Membership(), next)
+}
+
+func growsFromOneVoter(present, next Membership) bool {
 	added := slices.DeleteFunc(slices.Concat(next.Voters, next.Learners), present.Contains)
 	return len(added) > 0 && len(present.Voters) == 1
 }

@@ -60,7 +60,7 @@ func (r *replica) takeSnapshot() {
 // postpone the next regular one.
 func (r *replica) snapshotState(optional bool) (write func(io.Writer) error, err error) {
 	if optional {
-		return trySnapshot(r.config.StateMachine, &r.background.snapshot)
+		return trySnapshot(r.config.StateMachine)
 	}
 	r.machine.resetSnapshotCount()
 	write, err = r.config.StateMachine.Snapshot()
@@ -78,7 +78,9 @@ func (r *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan er
 	}
 	if optional {
 		r.applier.first.failure, r.applier.first.failedAt = err, now
-		failure = nil // the log needs no snapshot yet, so the node does not repeat it
+	}
+	if optional && err != nil {
+		failure = work.failure // the node repeats only the snapshots that the log or a caller needs
 	}
 	work.finish(now, r.config.Election, failure)
 	r.background.snapshot.end()

@@ -50,12 +50,19 @@ func (r *replica) joinSpaceCall(disk spaceReporter) (*spaceCall, error) {
 	if r.closed {
 		return nil, ErrClosed
 	}
-	if r.spaceCall == nil {
-		call := &spaceCall{deadline: now + r.config.Heartbeat, done: make(chan struct{})}
-		r.spaceCall = call
-		r.workers.Go(func() { r.runSpaceCall(disk, call) })
-	}
+	r.startSpaceCall(now, disk)
 	return r.spaceCall, nil
+}
+
+// startSpaceCall starts a call unless one is running. The caller holds mu.
+func (r *replica) startSpaceCall(now time.Duration, disk spaceReporter) {
+	if r.spaceCall != nil {
+		return
+	}
+	call := &spaceCall{deadline: now + r.config.Heartbeat, done: make(chan struct{})}
+	r.spaceCall = call
+	r.files.begin(now, r.stats.Saves)
+	r.workers.Go(func() { r.runSpaceCall(disk, call) })
 }
 
 func (r *replica) runSpaceCall(disk spaceReporter, call *spaceCall) {
@@ -63,5 +70,8 @@ func (r *replica) runSpaceCall(disk spaceReporter, call *spaceCall) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.spaceCall = nil
+	if !r.closed {
+		r.files.finish(call.err, &r.log)
+	}
 	close(call.done)
 }

@@ -63,7 +63,8 @@ func newReplica(host *Host, config Config) (*replica, error) {
 	}
 	r.saver.run, r.applier.run = r.runSaver, r.runApplier
 	r.machine.sessions = sessions.NewTable(MaxSessions)
-	if state.Snapshot.Index > 0 {
+	restored := state.Snapshot.Index
+	if restored > 0 {
 		if err := r.machine.restore(state.Snapshot); err != nil {
 			return nil, fmt.Errorf("raft: restoring the snapshot at index %d: %w", state.Snapshot.Index, err)
 		}
@@ -90,6 +91,7 @@ func newReplica(host *Host, config Config) (*replica, error) {
 	if querier, ok := config.Storage.(dataQuerier); ok {
 		querier.SetDataQuery(r.askForData)
 	}
+	r.checkRestored(restored)
 	if !isNew && config.Backup != nil {
 		r.log.add(slog.LevelWarn, "Config.Backup is ignored, because the storage is not empty")
 	}
@@ -129,6 +131,7 @@ func isEmpty(s State) bool {
 func (r *replica) start() {
 	now := r.lock()
 	r.late = lateEntries{received: now}
+	r.files.began = now
 	r.flushAndUnlock(now, nil)
 }
 

@@ -18,7 +18,7 @@ import "io"
 // Node.Snapshot after Start, which is also necessary with Config.DisableSnapshots.
 //
 // So even a short log can lead to a snapshot. If Snapshot writes data but Restore is only a stub,
-// set Config.DisableSnapshots.
+// set Config.DisableSnapshots before you add the first node.
 type StateMachine interface {
 	// Apply applies the commands in order, and may set the Result of each. If it returns
 	// an error, the node stops, because its state may differ from that of the other

@@ -16,7 +16,8 @@ import "io"
 // snapshot of the node's own state, the node continues, sets Status.SnapshotFailure, and
 // takes a new snapshot later.
 //
-// A Storage may also have this method, which Node.DiskSpace calls. It may be called at any
+// A Storage may also have this method, which Node.DiskSpace calls. The node also calls it about
+// once a minute while it saves entries, for Status.StorageFailure. It may be called at any
 // time, and must not wait for other calls. Its error should match fs.ErrNotExist if the data
 // would not be found after a restart, and errors.ErrUnsupported if the space cannot be measured:
 //
