@@ -40,7 +40,7 @@ func TestMutants(t *testing.T) {
 		},
 		{
 			Test: test, Name: "the only voter takes no snapshot before it adds a node", Seed: 16, Want: "their states differ",
-			File: "../../raft/replica_first_snapshot.go", Old: "if !r.needsFirstSnapshot(w.next) {", New: "if true {",
+			File: "../../raft/replica_first_snapshot.go", Old: "if !r.needsFirstSnapshot(next) {", New: "if true {",
 		},
 		{
 			Test: test, Name: "the log is not synced", Seed: 37, Want: "invariant",
