@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/parley-go/parley/internal/disk"
@@ -49,6 +50,8 @@ func (c healthCheck) withLeader(ctx context.Context, n *Node) (healthCheck, erro
 		}
 	})
 	defer timer.Stop()
+	done := n.local.limitRead(ctx)
+	defer done()
 	const doublings = 1 // of the timeout of a read
 	index, _, err := n.readIndex(ctx, doublings)
 	for err != nil && n.waitToRetry(ctx, err) == nil {
@@ -64,12 +67,13 @@ func (c healthCheck) withLeader(ctx context.Context, n *Node) (healthCheck, erro
 	return c, v.unavailable
 }
 
-// member asks a node for its report, and gives it time to catch up.
-func (c healthCheck) member(ctx context.Context, name string) MemberHealth {
+// member asks a node for its report, and gives it time to catch up. leaderReport is from
+// askLeaderOnce.
+func (c healthCheck) member(ctx context.Context, name string, leaderReport func(about string) peer.Report) MemberHealth {
 	ctx, cancel := context.WithTimeout(ctx, c.limit)
 	defer cancel()
 	fromLeader := make(chan peer.Report, 1)
-	go func() { fromLeader <- c.leaderReport(ctx, name) }()
+	go func() { fromLeader <- leaderReport(name) }()
 	r, clockOffset, err := c.waitForMember(ctx, name)
 	leader := <-fromLeader
 	if err != nil {
@@ -87,13 +91,25 @@ func (c healthCheck) member(ctx context.Context, name string) MemberHealth {
 	}
 }
 
-// leaderReport asks the leader about another node, which cannot know whether its replies arrive.
-func (c healthCheck) leaderReport(ctx context.Context, about string) peer.Report {
-	if c.leader == "" || c.leader == about {
-		return peer.Report{}
+// askLeaderOnce returns a function that asks the leader about another node, which cannot know whether its
+// replies arrive. One report serves all nodes.
+func (c healthCheck) askLeaderOnce(ctx context.Context) func(about string) peer.Report {
+	var asked atomic.Bool
+	var report peer.Report
+	done := make(chan struct{})
+	return func(about string) peer.Report {
+		if c.leader == "" || c.leader == about {
+			return peer.Report{}
+		}
+		if !asked.Swap(true) {
+			ctx, cancel := context.WithTimeout(ctx, c.limit)
+			defer cancel()
+			report, _ = c.report(ctx, c.leader) // a failure is the problem of the leader
+			close(done)
+		}
+		<-done
+		return report
 	}
-	r, _ := c.report(ctx, c.leader) // a failure is the problem of the leader
-	return r
 }
 
 // waitForMember asks a node until it has no problem or a lasting one, and returns its last report.
@@ -143,7 +159,7 @@ func (c healthCheck) report(ctx context.Context, name string) (peer.Report, erro
 	if name == n.name {
 		return n.report(), nil
 	}
-	r, err := n.requests.Report(ctx, n.target(name))
+	r, err := n.askForReport(ctx, n.target(name))
 	switch {
 	case err != nil && ctx.Err() != nil:
 		return r, errNoAnswer

@@ -2,6 +2,7 @@ package raft
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -37,7 +38,7 @@ func (c healthCheck) startLinkChecks(ctx context.Context, m Membership) runningL
 		checks[name] = runningLinkCheck{cancel, result}
 		go func() {
 			defer close(result)
-			result <- c.links(ctx, name)
+			result <- c.links(ctx, linkQuestion{voter: name})
 		}()
 	}
 	return checks
@@ -65,16 +66,26 @@ func (checks runningLinkChecks) discard() {
 
 // links asks a voter to call the other voters. They get half of the time that is left, and at most an
 // election timeout. A dial that takes longer goes on, and serves the second chance.
-func (c healthCheck) links(ctx context.Context, name string) linkCheck {
+func (c healthCheck) links(ctx context.Context, question linkQuestion) linkCheck {
 	n, left := c.local, time.Until(c.end)
 	timeout := min(left/2, n.config.Election)
-	if name == n.name {
-		return linkCheck{unreachable: unreachableVoters(ctx, n, timeout)}
+	v := n.view()
+	question.voters = fmt.Sprintf("%q", sortedNames(v.membership.Voters, v.membership.Outgoing))
+	check := func(ctx context.Context) (linkCheck, bool) {
+		if question.voter == n.name {
+			unreachable := unreachableVoters(ctx, n, timeout)
+			after := n.view()
+			return linkCheck{unreachable: unreachable}, after.ended == nil && after.membershipIndex == v.membershipIndex
+		}
+		target := n.target(question.voter)
+		target.Timeout = min(time.Until(c.end), c.limit+timeout)
+		r, err := n.askForLinks(ctx, target, timeout)
+		if err != nil { // the voter may lack only this group
+			return linkCheck{err: err}, !errors.As(err, new(*peer.RemoteError)) && !errors.Is(err, ErrClosed)
+		}
+		return linkCheck{unreachable: r.Unreachable}, r.Saved >= v.membershipIndex // otherwise it may know other voters
 	}
-	target := n.target(name)
-	target.Timeout = min(left, c.limit+timeout)
-	r, err := n.requests.CheckLinks(ctx, target, timeout)
-	return linkCheck{unreachable: r.Unreachable, err: err}
+	return n.host.linkChecks.check(ctx, linkRequest{question: question, timeout: timeout, slack: n.config.Election / 10, check: check})
 }
 
 // repeatFailedLinks gives the links between voters that answer a second chance, in the time that is
@@ -85,11 +96,18 @@ func (c healthCheck) repeatFailedLinks(ctx context.Context, members []MemberHeal
 	answers := func(name string) bool {
 		return slices.ContainsFunc(members, func(m MemberHealth) bool { return m.Node == name && !m.Silent })
 	}
+	var silent []string
+	for _, m := range members {
+		if m.Silent {
+			silent = append(silent, m.Node)
+		}
+	}
 	var requests sync.WaitGroup
 	for i, first := range checks {
 		failed := first.err != nil || slices.ContainsFunc(first.unreachable, answers)
 		if failed && !members[i].Silent {
-			requests.Go(func() { checks[i] = first.merge(c.links(ctx, members[i].Node)) })
+			question := linkQuestion{voter: members[i].Node, silent: fmt.Sprintf("%q", silent), second: true}
+			requests.Go(func() { checks[i] = first.merge(c.links(ctx, question)) })
 		}
 	}
 	requests.Wait()
@@ -124,7 +142,7 @@ func unreachableVoters(ctx context.Context, r *replica, timeout time.Duration) [
 		requests.Go(func() {
 			target := r.target(name)
 			target.Timeout = timeout
-			_, err := r.requests.Report(ctx, target)
+			_, err := r.askForReport(ctx, target)
 			if err == nil {
 				voters[i] = ""
 			}

@@ -72,7 +72,7 @@ func (n *Node) leaderProgress(ctx context.Context) (index uint64, lag time.Durat
 		lag, _ = n.local.loadLag()
 		return v.commit, lag, err == nil
 	}
-	r, err := n.local.requests.Report(ctx, n.local.target(v.leader))
+	r, err := n.local.askForReport(ctx, n.local.target(v.leader))
 	if err != nil || r.Reason != "" || r.Group != n.local.reportProgress().Group {
 		return 0, 0, false
 	}
