@@ -50,4 +50,19 @@
 // a read that must be fresh. Whether a majority can also save is in the status of package admin.
 // /healthz succeeds as long as the server runs. If the disk or the state machine fails, Run returns
 // the cause, so that the process can end.
+//
+// # More groups
+//
+// [Server.StartGroup] adds a group, such as a shard. The program examples/shards shows how, and its README
+// says when that pays. Use admin.RaftHost for the status page.
+//
+// If an added group fails, Run returns the cause after 10 s, unless the program has closed its node by then.
+// The program may then start the group again.
+//
+// /readyz and CanStop include the added groups, except those that have never had data: see
+// [raft.Status].NewGroup. So a node is not ready while it waits to be added to an existing group, or for its data.
+//
+// All this also holds for a group from Host.Start with your own storage. But such a group has no guard: first
+// voters with empty disks start it again, even beside nodes that have its data. To give its log to StartGroup,
+// move the directory into Config.Dir while the node is stopped, and name it after the group.
 package server

@@ -73,3 +73,21 @@ func Example() {
 	// 1 <nil>
 	// <nil>
 }
+
+// Every node starts its shards after each start of the process.
+func ExampleServer_StartGroup() {
+	var config server.Config // as in the documentation of the package
+	s, err := server.Start(config)
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer s.Close() // also closes the groups and their logs
+
+	shard, err := s.StartGroup(raft.Config{Group: "shard-1", StateMachine: &counter{}, Voters: []string{"a", "b", "c"}})
+	if err != nil {
+		fmt.Println(err)
+		return
+	}
+	count, err := shard.Propose(context.Background(), nil)
+	fmt.Printf("%s %v\n", count, err)
+}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -48,12 +49,14 @@ type newGroupGuard struct {
 	cluster   *gossip.Cluster
 	logger    *slog.Logger
 	ask       dataQuery // set while the node starts
+	wasEmpty  bool      // at the start; set before the node starts
 
 	mu        sync.Mutex
 	searching bool              // guarded by mu
 	others    map[string]string // the values of other nodes, if they are set; guarded by mu
 	lastSeen  time.Time         // when another node last had data, or the start of the node; guarded by mu
 
+	allowedStart  bool   // the node has been told that it may help to start the group; guarded by mu
 	restoreReason string // why the group must not begin from a backup; guarded by mu
 }
 
@@ -73,6 +76,8 @@ func (l guardedLog) RestoreObstacle() string { return l.guard.restoreObstacle() 
 func (l guardedLog) SetDataQuery(ask func(ctx context.Context, node, group string) (hasData, onlyBackup bool, err error)) {
 	l.guard.ask = func(ctx context.Context, node, group string) dataKind {
 		switch found, onlyBackup, err := ask(ctx, node, group); {
+		case errors.Is(err, raft.ErrBusy):
+			return closedLog
 		case err != nil:
 			return unknownData
 		case onlyBackup:
@@ -106,14 +111,34 @@ func (g *newGroupGuard) obstacle() string {
 	}
 	switch {
 	case len(nodes[hasData]) > 0:
-		return fmt.Sprintf("the nodes %q have data of this group, so this empty node starts no new one and waits for their leader; "+
-			"see their status, and add this node again if it was removed", nodes[hasData])
+		return describeNodesWithData(nodes[hasData])
 	case len(nodes[isOpening]) > 0:
 		return fmt.Sprintf("the nodes %q are still reading their disks, which may have data of this group", nodes[isOpening])
 	case g.searching:
-		return "this empty node is still looking for nodes that have data of this group"
+		return emptyIsSearching
 	}
+	g.allowedStart = true
 	return ""
+}
+
+const emptyIsSearching = "this empty node is still looking for nodes that have data of this group"
+
+func describeNodesWithData(nodes []string) string {
+	return fmt.Sprintf("the nodes %q have data of this group, so this empty node starts no new one and waits for their leader; "+
+		"see their status, and add this node again if it was removed", nodes)
+}
+
+func (g *newGroupGuard) hasAllowedStart() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.allowedStart
+}
+
+// Load notes whether the log is empty. Once the node runs, it may already have entries from a leader.
+func (l guardedLog) Load() (raft.State, error) {
+	state, err := l.Log.Load()
+	l.guard.wasEmpty = state.Snapshot.Index == 0 && len(state.Entries) == 0
+	return state, err
 }
 
 // search ends the search when this node knows the cluster and all seeds that answer, or when no other

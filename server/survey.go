@@ -15,6 +15,7 @@ const (
 	noData
 	backupData // a restored backup, and nothing after it
 	groupData
+	closedLog // a log of an added group that the node does not run
 )
 
 // A dataQuery asks a node, which may be this one, what it has of a group.

@@ -111,7 +111,7 @@ func raftProblems(f RaftFacts) []Problem {
 
 func notAMember(s raft.Status) Problem {
 	return Problem{
-		Kind: NotMember, Text: "this node is not a member of the group", Advice: "add it with parley members add, or stop it", Details: s.NoLeaderReason, NotReady: true,
+		Kind: NotMember, Text: "this node is not a member of the group", Advice: "add it with parley members add, or stop it", Details: s.NoLeaderReason, NotReady: !s.NewGroup,
 	}
 }
 
@@ -189,8 +189,11 @@ func failedSnapshot(node string, err error) Problem {
 
 // noLeader returns the problem of a group without a leader. silent are the voters that do not answer.
 func noLeader(s raft.Status, silent []string) Problem {
-	p := Problem{Kind: NoLeader, NotReady: true, dependsOn: s.Missing}
+	p := Problem{Kind: NoLeader, NotReady: !s.NewGroup, dependsOn: s.Missing}
 	p.Text = "no leader, because " + cmp.Or(s.NoLeaderReason, "no majority confirms one")
+	if s.NewGroup {
+		p.Text = "the group is new and has " + p.Text
+	}
 	if i := strings.LastIndex(p.Text, "; "); i >= 0 { // the reason ends with what to do
 		p.Text, p.Advice = p.Text[:i], p.Text[i+2:]
 	}
@@ -243,6 +246,9 @@ const maxWorkAge = 3 * raft.DefaultElection
 
 // groupProblems returns the problems of the members as parts of the group, and those of the whole group.
 func groupProblems(s raft.Status, h *raft.Health) (problems []Problem) {
+	if s.NewGroup && h.Leader == "" { // its voters are usually fine, and have only not started it yet
+		return []Problem{noLeader(s, nil)}
+	}
 	consequence := func(voter bool) string {
 		if voter && h.Leader != "" && h.FailureTolerance == 0 {
 			return ", so one more failure stops the group"
