@@ -23,7 +23,8 @@ type bulkJob struct {
 	order   parallel.Order
 	timeout time.Duration // of one operation
 	window  int
-	bytes   int // limits a window above firstBulkWindow, because it may have grown with much smaller values
+	bytes   int  // limits a window, because it may have grown with much smaller values
+	busy    bool // a window has not been fast; until then, bytes limits only those above firstBulkWindow
 	// latency is the part of an operation that no window can shorten. It is the time of the fastest
 	// operation in a full window, and at most a third of the timeout.
 	latency time.Duration
@@ -71,7 +72,8 @@ func (b *bulkJob) run(ctx context.Context, sizes []int, operation func(i int) er
 // fitWindow narrows the window until its values fit, and returns their bytes.
 func (b *bulkJob) fitWindow(open, sizes []int) (bytes int) {
 	for n, i := range open[:min(b.window, len(open))] {
-		if n >= firstBulkWindow && bytes+sizes[i] > b.bytes {
+		limited := n >= firstBulkWindow || b.busy && n > 0
+		if limited && bytes+sizes[i] > b.bytes {
 			b.window = n
 			break
 		}
@@ -134,5 +136,8 @@ func (b *bulkJob) adaptWindow(times []time.Duration, bytes int) {
 		b.bytes = max(b.bytes, 2*bytes)
 	case waited > spare/2:
 		b.window = max(b.window/2, 1)
+		b.bytes, b.busy = bytes/2, true
+	default:
+		b.bytes, b.busy = max(b.bytes, bytes), true
 	}
 }

@@ -37,19 +37,29 @@ func TestImportWidensItsWindowOnALongLink(t *testing.T) {
 	})
 }
 
+// A keyGroup is keys that follow each other in an export.
+type keyGroup struct{ keys, valueSize int }
+
 // An export is sorted by key, so large values can follow many small ones.
 func TestImportLeavesRoomWhenItsValuesGrow(t *testing.T) {
-	t.Run("10 Mbit", func(t *testing.T) { putDuringImport(t, 10, 50_000) })
-	t.Run("2 Mbit", func(t *testing.T) { putDuringImport(t, 2, 10_000) })
+	small := keyGroup{256, 100}
+	t.Run("10 Mbit", func(t *testing.T) { putDuringImport(t, 10, small, keyGroup{100, 50_000}) })
+	t.Run("2 Mbit", func(t *testing.T) { putDuringImport(t, 2, small, keyGroup{100, 10_000}) })
+	for _, mbit := range []int64{2, 3} {
+		t.Run(fmt.Sprint("again at ", mbit, " Mbit"), func(t *testing.T) {
+			putDuringImport(t, mbit, keyGroup{40, 20_000}, keyGroup{150, 100}, keyGroup{40, 50_000})
+		})
+	}
 }
 
-func putDuringImport(t *testing.T, mbit int64, largeSize int) {
+func putDuringImport(t *testing.T, mbit int64, groups ...keyGroup) {
 	onSimulatedCluster(t, func(w *sim.World, a *quorum.Store) {
 		t := w.T()
-		putValues(t, a, 256, 100)
-		for i := range 100 {
-			_, err := a.Put(t.Context(), fmt.Sprint("photo-", i), make([]byte, largeSize), quorum.Version{})
-			require.NoError(t, err)
+		for position, group := range groups {
+			for i := range group.keys {
+				_, err := a.Put(t.Context(), fmt.Sprint(position, "-", i), make([]byte, group.valueSize), quorum.Version{})
+				require.NoError(t, err)
+			}
 		}
 		var export bytes.Buffer
 		_, err := a.Export(t.Context(), &export)
