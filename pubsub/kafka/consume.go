@@ -33,7 +33,7 @@ import (
 // of the group, or how to produce unsafely. It always reads with kgo.ReadCommitted, and replaces
 // kgo.WithContext, kgo.SessionTimeout, kgo.HeartbeatInterval and kgo.RebalanceTimeout. It fetches
 // less than kgo.FetchMaxBytes allows if its [MemoryBudget] requires that. kgo.FetchMaxWait is at most
-// 500 ms. That is also its default, or 50 ms if all brokers confirm Kafka 3.9 or later at the start,
+// 500 ms. That is also its default, or 50 ms if the cluster confirms Kafka 3.9 or later at the start,
 // and opts have no kgo.HookNewClient, kgo.HookClientClosed or sasl.ClosingMechanism. Consume ignores
 // kgo.ConsumePreferringLagFn, because a backlog would then fill each response, and the records of the
 // other partitions would wait for its end.

@@ -62,7 +62,8 @@ func (m *member) report(about subject, err error) {
 	m.problems.set(about, err)
 }
 
-// A connectHook reports failed connections, which the client repeats without an error.
+// A connectHook reports failed connections, which the client repeats without an error. It also
+// notes the latest broker that the client has reached.
 type connectHook struct{ member *member }
 
 // OnBrokerConnect implements kgo.HookBrokerConnect.
@@ -72,6 +73,8 @@ func (h connectHook) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration,
 	}
 	if err != nil {
 		err = fmt.Errorf("cannot connect to broker %s: %w", net.JoinHostPort(broker.Host, strconv.Itoa(int(broker.Port))), err)
+	} else {
+		h.member.reached.Store(broker.NodeID)
 	}
 	h.member.report(brokerProblem(broker.NodeID), err)
 }

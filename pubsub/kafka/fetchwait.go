@@ -26,6 +26,8 @@ const (
 	// shortWaitVersion came with Kafka 3.9. Brokers with an earlier version of Fetch may cancel each
 	// read from tiered storage at the end of the wait (KAFKA-15776).
 	shortWaitVersion = 17
+	// shortWaitLevel is the metadata.version of Kafka 3.9. A cluster that has it admits no older broker.
+	shortWaitLevel = 21
 	// versionsTimeout limits how long a silent broker delays the start.
 	versionsTimeout = time.Second
 )
@@ -52,20 +54,33 @@ func (m *member) checkFetchWait() error {
 	}
 	ctx, cancel := context.WithTimeout(m.stopping, versionsTimeout)
 	defer cancel()
+	isAllowed := m.clusterAllowsShortWait(ctx)
+	if m.stopping.Err() != nil {
+		return contexterror.Of(m.stopping)
+	}
+	if isAllowed {
+		return nil
+	}
+	return errNeedsLongWait
+}
+
+// clusterAllowsShortWait first asks a broker that has a connection, because the others may be silent or far.
+func (m *member) clusterAllowsShortWait(ctx context.Context) bool {
+	versions := m.versionsOf(ctx, m.client.Broker(int(m.reached.Load())))
+	if !allowsShortWait(versions) {
+		return false
+	}
+	if excludesOldBrokers(versions) {
+		return true
+	}
 	brokers := m.client.DiscoveredBrokers()
 	allowed := make([]bool, len(brokers))
 	var requests sync.WaitGroup
 	for i, broker := range brokers {
-		requests.Go(func() { allowed[i] = m.allowsShortWait(ctx, broker) })
+		requests.Go(func() { allowed[i] = allowsShortWait(m.versionsOf(ctx, broker)) })
 	}
 	requests.Wait()
-	if m.stopping.Err() != nil {
-		return contexterror.Of(m.stopping)
-	}
-	if len(allowed) > 0 && !slices.Contains(allowed, false) {
-		return nil
-	}
-	return errNeedsLongWait
+	return len(allowed) > 0 && !slices.Contains(allowed, false)
 }
 
 // canReplace reports whether the options of the caller still work after a client is closed. A hook
@@ -91,13 +106,28 @@ func tracksClient(hook kgo.Hook) bool {
 	return false
 }
 
-func (m *member) allowsShortWait(ctx context.Context, broker *kgo.Broker) bool {
+// versionsOf returns an empty response if the broker does not answer.
+func (m *member) versionsOf(ctx context.Context, broker *kgo.Broker) *kmsg.ApiVersionsResponse {
 	software := m.client.OptValues(kgo.SoftwareNameAndVersion) // Kafka refuses a request without them
 	request := kmsg.NewPtrApiVersionsRequest()
 	request.ClientSoftwareName, _ = software[0].(string)
 	request.ClientSoftwareVersion, _ = software[1].(string)
 	response, err := request.RequestWith(ctx, broker)
-	return err == nil && slices.ContainsFunc(response.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {
+	if err != nil {
+		return kmsg.NewPtrApiVersionsResponse()
+	}
+	return response
+}
+
+func allowsShortWait(versions *kmsg.ApiVersionsResponse) bool {
+	return slices.ContainsFunc(versions.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool {
 		return k.ApiKey == kmsg.Fetch.Int16() && k.MaxVersion >= shortWaitVersion
+	})
+}
+
+// excludesOldBrokers is false with ZooKeeper, and until an upgrade to Kafka 3.9 or later is finalized.
+func excludesOldBrokers(versions *kmsg.ApiVersionsResponse) bool {
+	return slices.ContainsFunc(versions.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool {
+		return f.Name == "metadata.version" && f.MaxVersionLevel >= shortWaitLevel
 	})
 }

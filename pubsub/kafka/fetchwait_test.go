@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"errors"
+	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
 
+	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/pubsub"
 )
 
@@ -56,8 +58,25 @@ func TestTheDefaultFetchWaitIsShortOnlyOnNewBrokers(t *testing.T) {
 	}
 }
 
+// admitOldBrokers sets the metadata.version of Kafka 3.8, as during an upgrade.
+func (c *cluster) admitOldBrokers() {
+	request := kmsg.NewPtrUpdateFeaturesRequest()
+	request.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "metadata.version", MaxVersionLevel: 20, UpgradeType: 3}}
+	response, err := request.RequestWith(c.t.Context(), c.client())
+	require.NoError(c.t, err)
+	require.Zero(c.t, response.ErrorCode)
+}
+
+func TestNewBrokersGetTheShortFetchWaitBeforeTheUpgradeIsFinalized(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.admitOldBrokers()
+		require.Equal(t, shortFetchWait, c.fetchWaitWith())
+	})
+}
+
 func TestOneOldBrokerKeepsTheFetchWaitLong(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.admitOldBrokers()
 		versions, err := kmsg.NewPtrApiVersionsRequest().RequestWith(t.Context(), c.client())
 		require.NoError(t, err)
 		for i, k := range versions.ApiKeys {
@@ -73,23 +92,36 @@ func TestOneOldBrokerKeepsTheFetchWaitLong(t *testing.T) {
 	})
 }
 
-func TestOneSilentBrokerKeepsTheFetchWaitLong(t *testing.T) {
-	inCluster(t, 1, func(t *testing.T, c *cluster) {
-		var isSilent atomic.Bool
-		c.ControlKey(int16(kmsg.Metadata), func(request kmsg.Request) (kmsg.Response, error, bool) {
-			c.KeepControl()
-			if topics := request.(*kmsg.MetadataRequest).Topics; len(topics) == 1 && orEmpty(topics[0].Topic) == deadTopic {
-				isSilent.Store(true) // the check of the versions comes next
-				c.DropControl()
-			}
-			return nil, nil, false
-		})
-		c.ControlKey(int16(kmsg.ApiVersions), func(kmsg.Request) (kmsg.Response, error, bool) {
-			c.KeepControl()
-			return nil, nil, isSilent.Swap(false)
-		})
-		require.Equal(t, maxFetchWait, c.fetchWaitWith())
+// slowDialAfterTheLookups delays the third dial. The first two are for the lookups of the topics.
+func (c *cluster) slowDialAfterTheLookups() kgo.Opt {
+	var dials atomic.Int32
+	return kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+		if dials.Add(1) == 3 && !wait.Slept(ctx, 2*versionsTimeout) {
+			return nil, ctx.Err()
+		}
+		return c.network.DialContext(ctx, network, address)
 	})
+}
+
+func TestOneSilentBrokerKeepsTheFetchWaitLongIfItMayBeOld(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.admitOldBrokers()
+		require.Equal(t, maxFetchWait, c.fetchWaitWith(c.slowDialAfterTheLookups()))
+	})
+}
+
+func TestTheChoiceOfTheFetchWaitDoesNotWaitForASilentBroker(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		require.Equal(t, shortFetchWait, c.fetchWaitWith(c.slowDialAfterTheLookups()))
+	}, kfake.MaxVersions(kversion.V3_9_0()))
+	if *oldRequests {
+		return // the flag replaces the versions
+	}
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		p := c.startWithDefaults(pubsub.Group{}, nil, c.slowDialAfterTheLookups())
+		time.Sleep(versionsTimeout / 2)
+		require.Contains(t, p.logged(), "using the long wait")
+	}, kfake.MaxVersions(kversion.V3_7_0()))
 }
 
 func TestHooksSeeOneClientWithTheLongWaitOnOldBrokers(t *testing.T) {

@@ -33,6 +33,7 @@ type member struct {
 	batches    *batchMeter
 	throttler  *throttler
 	latestPoll atomic.Pointer[poll]
+	reached    atomic.Int32 // the ID of the broker of the latest new connection
 
 	// The IDs tell topics from earlier ones with the same names. They are zero before Kafka 2.8.
 	topicID, letterTopicID [16]byte
