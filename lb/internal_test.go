@@ -168,3 +168,11 @@ func TestACanaryDoesNotMakeARoundExpensive(t *testing.T) {
 		}
 	}
 }
+
+// No number near the golden section of this length is coprime to it.
+func TestGoldenStepSearchesUntilItFindsACoprimeStep(t *testing.T) {
+	const length = 3_395_490
+	step := goldenStep(length)
+	require.Equal(t, 1, gcd(length, step))
+	require.InEpsilon(t, length*0.618, step, 0.001)
+}

@@ -134,7 +134,7 @@ func turnCounts(shares []float64) []int {
 func goldenStep(n int) int {
 	best, smallest := 1, math.MaxInt
 	middle := int(math.Round(float64(n) / math.Phi))
-	for step := max(1, middle-8); step <= min(n-1, middle+8); step++ {
+	for step := max(1, middle-8); step < n && (step <= middle+8 || smallest == math.MaxInt); step++ {
 		if quotient := largestPartialQuotient(n, step); quotient < smallest {
 			best, smallest = step, quotient
 		}
