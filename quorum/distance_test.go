@@ -38,16 +38,17 @@ func TestImportWidensItsWindowOnALongLink(t *testing.T) {
 }
 
 // A keyGroup is keys that follow each other in an export.
-type keyGroup struct{ keys, valueSize int }
+type keyGroup struct{ keys, keySize, valueSize int }
 
 // An export is sorted by key, so large values can follow many small ones.
 func TestImportLeavesRoomWhenItsValuesGrow(t *testing.T) {
-	small := keyGroup{256, 100}
-	t.Run("10 Mbit", func(t *testing.T) { putDuringImport(t, 10, small, keyGroup{100, 50_000}) })
-	t.Run("2 Mbit", func(t *testing.T) { putDuringImport(t, 2, small, keyGroup{100, 10_000}) })
+	small := keyGroup{256, 10, 100}
+	t.Run("10 Mbit", func(t *testing.T) { putDuringImport(t, 10, small, keyGroup{100, 10, 50_000}) })
+	t.Run("2 Mbit", func(t *testing.T) { putDuringImport(t, 2, small, keyGroup{100, 10, 10_000}) })
+	t.Run("long keys", func(t *testing.T) { putDuringImport(t, 1, small, keyGroup{256, 1000, 0}) })
 	for _, mbit := range []int64{2, 3} {
 		t.Run(fmt.Sprint("again at ", mbit, " Mbit"), func(t *testing.T) {
-			putDuringImport(t, mbit, keyGroup{40, 20_000}, keyGroup{150, 100}, keyGroup{40, 50_000})
+			putDuringImport(t, mbit, keyGroup{40, 10, 20_000}, keyGroup{150, 10, 100}, keyGroup{40, 10, 50_000})
 		})
 	}
 }
@@ -57,7 +58,8 @@ func putDuringImport(t *testing.T, mbit int64, groups ...keyGroup) {
 		t := w.T()
 		for position, group := range groups {
 			for i := range group.keys {
-				_, err := a.Put(t.Context(), fmt.Sprint(position, "-", i), make([]byte, group.valueSize), quorum.Version{})
+				name := fmt.Sprintf("%d%0*d", position, group.keySize-1, i)
+				_, err := a.Put(t.Context(), name, make([]byte, group.valueSize), quorum.Version{})
 				require.NoError(t, err)
 			}
 		}

@@ -128,7 +128,7 @@ func (s *Store) Import(ctx context.Context, r io.Reader) (keys int, err error) {
 		}
 		sizes := make([]int, len(page))
 		for i, e := range page {
-			sizes[i] = len(e.value)
+			sizes[i] = max(len(e.key), len(e.value))
 		}
 		err = job.run(ctx, sizes, func(i int) error { return s.importValue(ctx, page[i]) })
 		if err != nil {
