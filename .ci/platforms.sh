@@ -17,16 +17,18 @@ step_platforms() {
 
 # The packages that touch files.
 step_windows() {
+	can_run_wine || return 0
 	start_wine
 	test_under_wine ./raft/wal ./pubsub ./server ./cmd/parley ./pubsub/internal/store ./internal/{disk,faultdisk,machine,segment}
 	stop_wine
 }
 
 step_windows-all() {
+	can_run_wine || return 0
 	start_wine
 	test_under_wine -timeout 1h ./...
-	GOOS=windows go -C examples run -overlay "$wine_overlay" -exec "$wine" ./cap
-	GOOS=windows go -C examples run -overlay "$wine_overlay" -exec "$wine" ./kv demo
+	windows_go -C examples run -overlay "$wine_overlay" -exec "$wine" ./cap
+	windows_go -C examples run -overlay "$wine_overlay" -exec "$wine" ./kv demo
 	stop_wine
 }
 
@@ -44,6 +46,7 @@ wine=/usr/lib/wine/wine64
 wineserver=/usr/lib/wine/wineserver
 wine_prefix=$work/wine # the drive C: and the registry
 wine_overlay=$work/wine-overlay.json
+wine_goroot=$work/wine-goroot
 
 # What Wine cannot run. A test that Windows cannot run skips itself.
 not_under_wine=(
@@ -62,11 +65,18 @@ not_under_wine=(
 	TestRaftDriverStaysInParts
 )
 
+can_run_wine() {
+	[ "$(uname -m)" = x86_64 ] || { echo "SKIPPED: the tests under Wine need an amd64 processor"; return 1; }
+}
+
+# windows_go ARGUMENT... is the go command for Windows, with the toolchain that the overlay names.
+windows_go() { GOOS=windows GOROOT=$wine_goroot GOTOOLCHAIN=local "$wine_goroot/bin/go" "$@"; }
+
 # test_under_wine ARGUMENT... is like go test.
 test_under_wine() {
 	local skip
 	skip=$(IFS='|' && echo "${not_under_wine[*]}")
-	GOOS=windows go test -count=1 -overlay "$wine_overlay" -exec "$wine" -skip "^($skip)\$" "$@"
+	windows_go test -count=1 -overlay "$wine_overlay" -exec "$wine" -skip "^($skip)\$" "$@"
 }
 
 # start_wine starts a server that stays until stop_wine. Otherwise each test program would start
@@ -101,8 +111,10 @@ add_process_prng() {
 
 # Under Wine 8, os.RemoveAll and so t.TempDir work only if Go deletes files as on older versions of
 # Windows. The overlay sets an internal variable for that in os/signal, which every test imports.
-# The go command allows no overlay for a toolchain in the module cache.
+# The go command allows no overlay in the module cache, where it may have put the toolchain. So the
+# toolchain gets a second name.
 write_wine_overlay() {
+	ln -sfn "$(go -C examples env GOROOT)" "$wine_goroot"
 	cat >"$work/wine.go" <<-'END'
 		package signal
 
@@ -110,5 +122,5 @@ write_wine_overlay() {
 
 		func init() { windows.TestDeleteatFallback = true }
 	END
-	printf '{"Replace":{"%s":"%s"}}' "$(go env GOROOT)/src/os/signal/wine.go" "$work/wine.go" >"$wine_overlay"
+	printf '{"Replace":{"%s":"%s"}}' "$wine_goroot/src/os/signal/wine.go" "$work/wine.go" >"$wine_overlay"
 }
