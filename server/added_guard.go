@@ -27,6 +27,7 @@ type addedGuard struct {
 	active    bool                // the groups of the server have started, so all further ones are added
 	inquiries map[string]*inquiry // by group
 	asking    map[string]bool     // the nodes with calls in flight
+	hasAsked  bool                // the first round has begun
 
 	joinedEmpty bool // this process has joined a running cluster with an empty disk
 	// newDisk is like joinedEmpty, until the node has reached all members. It may have lost groups whose
@@ -79,6 +80,7 @@ func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), st
 		return func() (bool, bool) { return false, true }, func() {}
 	}
 	q := newInquiry(g.newDisk)
+	early := !g.hasAsked // the node may have restarted without the storage of this group
 	g.inquiries[group] = q
 	wait.Wake(g.wake)
 	isNew = func() (isNew, decided bool) {
@@ -87,8 +89,8 @@ func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), st
 		if g.inquiries[group] != q {
 			return false, true
 		}
-		if g.joinedEmpty && q.expectsFirstAnswers() {
-			return false, false
+		if g.joinedEmpty || early {
+			return q.isNewAfterFirstAnswers()
 		}
 		return q.isNew(), true
 	}
@@ -240,8 +242,9 @@ func (g *addedGuard) endFinished(ctx context.Context, ask dataQuery) {
 func (g *addedGuard) beginRound(p peers) map[string]map[string]*inquiry {
 	g.mu.Lock()
 	defer g.mu.Unlock()
+	g.hasAsked = true
 	for _, q := range g.inquiries {
-		q.peers = p
+		q.setPeers(p)
 	}
 	round := map[string]map[string]*inquiry{}
 	for _, node := range union(p.running, p.members) {

@@ -27,8 +27,9 @@ type peers struct {
 // still counts when its node has failed, because that may only be restarting.
 type inquiry struct {
 	began     time.Time
-	mayBeLost bool  // the group was started on a new disk, so members that are down must answer too
-	peers     peers // as of the latest round
+	asked     time.Time // the start of the first round
+	mayBeLost bool      // the group was started on a new disk, so members that are down must answer too
+	peers     peers     // as of the latest round
 	answers   map[string]answer
 }
 
@@ -39,6 +40,14 @@ type answer struct {
 
 func newInquiry(mayBeLost bool) *inquiry {
 	return &inquiry{began: time.Now(), mayBeLost: mayBeLost, answers: map[string]answer{}}
+}
+
+// setPeers is called at the start of each round.
+func (q *inquiry) setPeers(p peers) {
+	if !q.peers.known {
+		q.asked = time.Now()
+	}
+	q.peers = p
 }
 
 func (q *inquiry) isDue(node string) bool {
@@ -73,9 +82,16 @@ func (q *inquiry) unanswered() []string {
 	return slices.DeleteFunc(required, func(node string) bool { return q.answers[node].kind != unknownData })
 }
 
-// expectsFirstAnswers reports whether the inquiry has just begun, and the answers are still on their way.
-func (q *inquiry) expectsFirstAnswers() bool {
-	return time.Since(q.began) < firstAnswerTime && (!q.peers.known || len(q.unanswered()) > 0)
+// isNewAfterFirstAnswers is like isNew, but says no until the other nodes have had time to answer. A probe
+// waits until the result is decided.
+func (q *inquiry) isNewAfterFirstAnswers() (isNew, decided bool) {
+	switch {
+	case !q.peers.known: // this lasts as long as the group "state" has no leader
+		return false, time.Since(q.began) >= firstAnswerTime
+	case len(q.unanswered()) > 0 && time.Since(q.asked) < firstAnswerTime:
+		return false, false
+	}
+	return q.isNew(), true
 }
 
 // isNew returns raft.Status.NewGroup. A node that has lost no disk stays ready while answers are missing.

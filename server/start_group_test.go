@@ -200,6 +200,26 @@ func TestGroupFromHostStartCountsOnceAnotherNodeHasData(t *testing.T) {
 	})
 }
 
+func TestRestartedNodeIsNotReadyWithoutTheDataOfAGroup(t *testing.T) {
+	simulate(t, 1, abc, nil, func(t *testing.T, s *site) {
+		start := func(name string, voters ...string) *raft.Node {
+			node, err := s.servers[name].Host.Start(raft.Config{Group: "own", Storage: raft.NewMemoryStorage(), StateMachine: &counter{}, Voters: voters})
+			require.NoError(t, err)
+			return node
+		}
+		require.Equal(t, "1", s.count(start("b", "b"), time.Minute))
+		s.crash("a")
+		time.Sleep(5 * time.Second)
+		s.start("a")
+		start("a")
+		for range 5 {
+			require.Error(t, s.servers["a"].Host.CheckAvailable(s.within(time.Second)))
+			time.Sleep(50 * time.Millisecond)
+		}
+		require.NoError(t, s.servers["a"].Node.CheckAvailable(s.within(time.Second)))
+	})
+}
+
 func TestLeftoverBackupStartsNoAddedGroup(t *testing.T) {
 	simulate(t, 1, abc, nil, func(t *testing.T, s *site) {
 		shards := s.growShard("b")
