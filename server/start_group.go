@@ -22,9 +22,9 @@ const (
 // Config.Dir, in a directory with the name of the group, and does not wait for other nodes. Call it again
 // after each restart of the process.
 //
-// Set Group and StateMachine, and leave Storage empty. Group consists of ASCII letters, digits, '-', '_' and
-// '.', does not begin with a dot, and is neither "state" nor "lease". Voters are those of the group, not of
-// the server. Without them, the node waits until it is added.
+// Set Group and StateMachine, and leave Storage empty. Group consists of up to 250 ASCII letters, digits,
+// '-', '_' and '.', does not begin with a dot, and is neither "state" nor "lease", in upper or lower case.
+// Voters are those of the group, not of the server. Without them, the node waits until it is added.
 //
 // The sizes suit many groups: the files of the log have 1 MiB, and KeepEntries is 1,000 by default. Unless
 // the state machine is a raft.DurableStateMachine, SnapshotEntries is 10,000 by default, and SnapshotBytes
