@@ -8,13 +8,14 @@ import (
 	"github.com/parley-go/parley/internal/segment"
 )
 
+const missingFileAdvice = `put it back, or follow "If the newest files are missing" in docs/raft-operations.md`
+
 // checkEnd returns an error if the newest segments are missing.
 func (r *recovery) checkEnd() error {
 	if !r.report.MissingEnd {
 		return nil
 	}
-	return r.corrupt(segment.Name(r.lastNumber()+1), 0, "the file is missing, so the log lacks its newest entries; "+
-		`put it back, or follow "If the newest files are missing" in docs/raft-operations.md`)
+	return r.corrupt(segment.Name(r.lastNumber()+1), 0, "the file is missing, so the log lacks its newest entries; "+missingFileAdvice)
 }
 
 func (r *recovery) lastNumber() uint64 { return r.segments[len(r.segments)-1].number }

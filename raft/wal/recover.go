@@ -120,11 +120,11 @@ func (r *recovery) listFiles() error {
 	}
 	slices.SortFunc(r.snapshots, snapshotFile.compare)
 	if len(r.segments) == 0 && len(r.snapshots) > 0 {
-		return r.corrupt(segment.Name(1), 0, "there are snapshots, but no log")
+		return r.corrupt(segment.Name(1), 0, "there are snapshots, but no log; "+missingFileAdvice)
 	}
 	if len(r.segments) == 0 && r.identified {
 		// With a new log under the old identity, the node could vote twice in one term.
-		return r.corrupt(segment.Name(1), 0, "there is a file "+identityName+", but no log")
+		return r.corrupt(segment.Name(1), 0, "there is a file "+identityName+", but no log; "+missingFileAdvice)
 	}
 	return nil
 }
