@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -294,4 +295,26 @@ func TestNodeFlushesTheBufferOfASnapshot(t *testing.T) {
 			require.Contains(t, string(must(io.ReadAll(io.NewSectionReader(saved, 0, saved.Size())))), "the last row")
 		})
 	}
+}
+
+// Regular snapshots begin more often than AddVoter looks at the result of its own.
+func TestBusyVoterWithAFailingStubAddsANode(t *testing.T) {
+	sim.Run(t, noFaults, func(w *sim.World) {
+		stub := &stubbedRecorder{snapshot: func() (func(io.Writer) error, error) { return nil, errNoState }}
+		a, b := startPair(w, raft.Config{Storage: raft.NewMemoryStorage(), SnapshotEntries: 5}, stub, &recorder{})
+		defer a.Close()
+		defer b.Close()
+		var load sync.WaitGroup
+		defer load.Wait()
+		ctx, cancel := context.WithTimeout(w.T().Context(), 5*time.Second)
+		defer cancel()
+		load.Go(func() {
+			for ctx.Err() == nil {
+				_, _ = a.Propose(ctx, nil)
+				time.Sleep(time.Millisecond)
+			}
+		})
+		time.Sleep(time.Second)
+		require.NoError(w.T(), a.AddVoter(ctx, "b"))
+	})
 }

@@ -26,7 +26,7 @@ func (r *replica) takeSnapshot() {
 	if !busy {
 		a.snapshot.begin(now)
 		r.background.snapshot.begin(now)
-		a.snapshotDue, a.first = false, firstSnapshot{}
+		a.snapshotDue, a.first.due = false, false
 		callers, a.snapshotCallers = a.snapshotCallers, nil
 		r.workers.Add(1)
 	}
