@@ -14,7 +14,7 @@
 // client runs on the node of its server. A command fails after 2 s, which is the default of kv. Each server
 // gets one write before a measurement. With -mode cp it takes twice as long, because it opens the sessions.
 //
-// The cells of a table mostly wait, so they run at the same time, each on nodes of its own. They share
+// The cells of a table mostly wait, so they usually run at the same time, each on nodes of its own. They share
 // the processors, which shows in the times at 2 ms. The output of the program says how many packets
 // a busy machine has delayed.
 package network

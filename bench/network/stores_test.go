@@ -23,6 +23,14 @@ func write(c client, size int) operation {
 
 func read(c client) operation { return func() error { return c.Get(firstKey) } }
 
+// compareInTurn measures one link after the other, so that fewer processes compete with the forwarding
+// of packets.
+func compareInTurn(b *testing.B, links []wan.Shape, measure func(leader, follower client, s *site) figures) {
+	for _, link := range links {
+		compareStores(b, []wan.Shape{link}, measure)
+	}
+}
+
 // compareStores measures stores without a fault, and adds by how much their terms have grown.
 func compareStores(b *testing.B, links []wan.Shape, measure func(leader, follower client, s *site) figures) {
 	table[store]{3, links, stores, func(clients store, s *site) (figures, error) {
@@ -40,9 +48,10 @@ func compareStores(b *testing.B, links []wan.Shape, measure func(leader, followe
 // BenchmarkSmallCommands writes and reads values of 100 bytes, one at a time. The times are medians of
 // seven commands, in round trips. For Raft, the least is 1 on the leader and 2 on a follower. For
 // parley-ap, it is 2 for a write and 1 for a read. The bytes are all that the cluster sends while its
-// leader gets 20 writes a second, so they include heartbeats and pings.
+// leader gets 20 writes a second, so they include heartbeats and pings. The links run one after
+// the other.
 func BenchmarkSmallCommands(b *testing.B) {
-	compareStores(b, allLinks, func(leader, follower client, s *site) figures {
+	compareInTurn(b, allLinks, func(leader, follower client, s *site) figures {
 		const writes = 40
 		roundTrips := func(op operation) float64 { return inSequence(7, op).medianIn(s.Shape().RoundTrip) }
 		return figures{
@@ -70,9 +79,10 @@ func BenchmarkLargeWrites(b *testing.B) {
 // BenchmarkFullLink lets 16 clients of the leader write values of 60 kB as fast as they can. After 5 s,
 // it measures for 8 s which share of a link the acknowledged values take. The headers of TCP and IP leave
 // 96%, but acknowledgements come in bursts, so a run can show more. Failures and elections count from the
-// start, when TCP is in slow start and Parley opens its connections for large bodies.
+// start, when TCP is in slow start and Parley opens its connections for large bodies. The links run
+// one after the other.
 func BenchmarkFullLink(b *testing.B) {
-	compareStores(b, []wan.Shape{narrow(near), narrow(middle), narrow(far)}, func(leader, _ client, s *site) figures {
+	compareInTurn(b, []wan.Shape{narrow(near), narrow(middle), narrow(far)}, func(leader, _ client, s *site) figures {
 		const period = 8 * time.Second
 		l := startLoad(16, write(leader, largeSize))
 		time.Sleep(5 * time.Second)
