@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/parley-go/parley/internal/wait"
@@ -23,30 +22,23 @@ type bulkJob struct {
 	order   parallel.Order
 	timeout time.Duration // of one operation
 	window  int
-	bytes   int  // limits a window, because it may have grown with much smaller values
-	busy    bool // a window has not been fast; until then, bytes limits only those above firstBulkWindow
-	// latency is the part of an operation that no window can shorten. It is the time of the fastest
-	// operation in a full window, and at most a third of the timeout.
-	latency time.Duration
 }
 
 func (n *node) newBulkJob() *bulkJob {
-	return &bulkJob{order: n.order, timeout: n.config.Timeout, window: firstBulkWindow, latency: n.config.Timeout / 3}
+	return &bulkJob{order: n.order, timeout: n.config.Timeout, window: firstBulkWindow}
 }
 
-// run calls operation with 0 to n-1, until it has succeeded for each. sizes has the bytes of the n
-// values, or zeros if they are unknown.
-func (b *bulkJob) run(ctx context.Context, sizes []int, operation func(i int) error) error {
-	open := make([]int, len(sizes))
+// run calls operation with 0 to n-1, until it has succeeded for each.
+func (b *bulkJob) run(ctx context.Context, n int, operation func(i int) error) error {
+	open := make([]int, n)
 	for i := range open {
 		open[i] = i
 	}
 	lastSuccess := time.Now()
 	for len(open) > 0 {
-		bytes := b.fitWindow(open, sizes)
 		tried := open[:min(b.window, len(open))]
-		times := make([]time.Duration, len(tried))
-		failed, cause, err := b.try(ctx, tried, times, operation)
+		began := time.Now()
+		failed, cause, err := b.try(ctx, tried, operation)
 		if err != nil {
 			return err
 		}
@@ -55,7 +47,7 @@ func (b *bulkJob) run(ctx context.Context, sizes []int, operation func(i int) er
 			lastSuccess = time.Now()
 		}
 		if len(failed) == 0 {
-			b.adaptWindow(times, bytes)
+			b.adaptWindow(len(tried), time.Since(began))
 			continue
 		}
 		if limit := repeatLimit(cause); time.Since(lastSuccess) >= limit {
@@ -67,19 +59,6 @@ func (b *bulkJob) run(ctx context.Context, sizes []int, operation func(i int) er
 		}
 	}
 	return nil
-}
-
-// fitWindow narrows the window until its values fit, and returns their bytes.
-func (b *bulkJob) fitWindow(open, sizes []int) (bytes int) {
-	for n, i := range open[:min(b.window, len(open))] {
-		limited := n >= firstBulkWindow || b.busy && n > 0
-		if limited && bytes+sizes[i] > b.bytes {
-			b.window = n
-			break
-		}
-		bytes += sizes[i]
-	}
-	return bytes
 }
 
 // repeatLimit returns for how long a job repeats an operation that has failed with cause. The limit is
@@ -102,13 +81,11 @@ func repeatLimit(cause error) time.Duration {
 }
 
 // try runs some operations at the same time. It returns those that may work later, and the error of
-// one of them as cause. Any other error ends the job. times gets how long each one took.
-func (b *bulkJob) try(ctx context.Context, indexes []int, times []time.Duration, operation func(i int) error) (failed []int, cause, err error) {
+// one of them as cause. Any other error ends the job.
+func (b *bulkJob) try(ctx context.Context, indexes []int, operation func(i int) error) (failed []int, cause, err error) {
 	causes := make([]error, len(indexes))
-	began := time.Now()
 	err = parallel.EachInOrder(b.order, indexes, func(position, i int) error {
 		err := operation(i)
-		times[position] = time.Since(began)
 		if !errors.Is(err, ErrQuorum) || errors.Is(err, ErrClosed) || ctx.Err() != nil {
 			return err
 		}
@@ -125,19 +102,12 @@ func (b *bulkJob) try(ctx context.Context, indexes []int, times []time.Duration,
 
 // adaptWindow is told how long some operations took that have all succeeded. Other callers share
 // the links, and must not get timeouts.
-func (b *bulkJob) adaptWindow(times []time.Duration, bytes int) {
-	if len(times) < b.window {
-		return
-	}
-	b.latency = min(b.latency, slices.Min(times))
-	switch waited, spare := slices.Max(times)-b.latency, b.timeout-b.latency; {
-	case waited < spare/4:
+func (b *bulkJob) adaptWindow(operations int, took time.Duration) {
+	switch {
+	case operations < b.window:
+	case took < b.timeout/4:
 		b.window = min(2*b.window, maxBatch)
-		b.bytes = max(b.bytes, 2*bytes)
-	case waited > spare/2:
+	case took > b.timeout/2:
 		b.window = max(b.window/2, 1)
-		b.bytes, b.busy = bytes/2, true
-	default:
-		b.bytes, b.busy = max(b.bytes, bytes), true
 	}
 }

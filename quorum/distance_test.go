@@ -21,22 +21,6 @@ func farLink(mbit int64) sim.Faults {
 	return sim.Faults{Delay: sim.Constant(farRoundTrip / 2), Bandwidth: mbit * 1e6 / 8}
 }
 
-// A window that doubles from 16 needs four turns, and a write takes two round trips.
-func TestImportWidensItsWindowOnALongLink(t *testing.T) {
-	onSimulatedCluster(t, func(w *sim.World, a *quorum.Store) {
-		t := w.T()
-		putValues(t, a, 16+32+64+128, 100)
-		var export bytes.Buffer
-		_, err := a.Export(t.Context(), &export)
-		require.NoError(t, err)
-		setLinksOfA(w, farLink(100))
-		began := time.Now()
-		_, err = a.Import(t.Context(), &export)
-		require.NoError(t, err)
-		require.Less(t, time.Since(began), 10*farRoundTrip)
-	})
-}
-
 // A keyGroup is keys that follow each other in an export.
 type keyGroup struct{ keys, keySize, valueSize int }
 

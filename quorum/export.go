@@ -50,7 +50,6 @@ func (s *Store) Export(ctx context.Context, w io.Writer) (keys int, err error) {
 	frames := frameWriter{Writer: bufio.NewWriter(w)}
 	_, _ = frames.Write(append([]byte(exportMagic), exportFormat)) // later writes return the error
 	job := s.newBulkJob()
-	job.latency = 0 // without the sizes, a wide window could fill a long link at the first large values
 	for after := ""; ; {
 		var bodies [][]byte
 		bodies, after, err = s.exportPage(ctx, job, after)
@@ -76,7 +75,7 @@ func (s *Store) Export(ctx context.Context, w io.Writer) (keys int, err error) {
 // exportPage returns the bodies for the next keys, and the key after which the following page begins.
 func (s *Store) exportPage(ctx context.Context, job *bulkJob, after string) (bodies [][]byte, next string, err error) {
 	var page []string
-	err = job.run(ctx, []int{0}, func(int) (err error) {
+	err = job.run(ctx, 1, func(int) (err error) {
 		page, next, err = s.list(ctx, Range{After: after, Limit: maxBatch}, s.clocks.earliest)
 		return err
 	})
@@ -85,7 +84,7 @@ func (s *Store) exportPage(ctx context.Context, job *bulkJob, after string) (bod
 	}
 	bodies = make([][]byte, len(page))
 	now := s.clocks.earliest()
-	err = job.run(ctx, make([]int, len(page)), func(i int) (err error) {
+	err = job.run(ctx, len(page), func(i int) (err error) {
 		bodies[i], err = s.exportKey(ctx, page[i], now)
 		return err
 	})
@@ -126,11 +125,7 @@ func (s *Store) Import(ctx context.Context, r io.Reader) (keys int, err error) {
 		if page, done, err = frames.readPage(); err != nil {
 			return keys, err
 		}
-		sizes := make([]int, len(page))
-		for i, e := range page {
-			sizes[i] = max(len(e.key), len(e.value))
-		}
-		err = job.run(ctx, sizes, func(i int) error { return s.importValue(ctx, page[i]) })
+		err = job.run(ctx, len(page), func(i int) error { return s.importValue(ctx, page[i]) })
 		if err != nil {
 			return keys, err
 		}
