@@ -74,10 +74,10 @@ func (s *server) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, a.err
 	}
 	b := &body{Reader: a.body}
+	s.mu.Lock()
 	if b.Reader == nil {
 		b.Reader = strings.NewReader(fmt.Sprint("answer ", len(s.at)))
 	}
-	s.mu.Lock()
 	s.bodies = append(s.bodies, b)
 	s.mu.Unlock()
 	resp := &http.Response{StatusCode: a.status, Header: http.Header{}, Body: b, Request: req}
