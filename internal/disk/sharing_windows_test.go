@@ -70,7 +70,7 @@ func TestRetriesEnd(t *testing.T) {
 	require.ErrorIs(t, retryFor(3*sharingPause, fail, sharingViolation), sharingViolation)
 }
 
-// Older releases lock a file by sharing it with nobody.
+// An older release locks a file by opening it with no share mode.
 func TestLockExcludesThatOfOlderReleases(t *testing.T) {
 	name := newFile(t)
 	oldLock := func() (*os.File, error) {

@@ -18,8 +18,8 @@ import (
 	"github.com/parley-go/parley/transport/sim"
 )
 
-// The directory, or all files in it, are deleted at a random time. Nobody asks the node for its health or
-// its disk space.
+// The test deletes the directory, or all files in it, at a random time. It never calls Health or
+// DiskSpace.
 func TestNodeReportsDeletedFilesUnasked(t *testing.T) {
 	sim.Seeds(t, 3, func(t *testing.T, seed uint64) {
 		var logged bytes.Buffer
