@@ -102,7 +102,7 @@ func TestStatusOfManyGroups(t *testing.T) {
 		w.Partition([]string{"a", "b"}, []string{"c"})
 		began := w.Elapsed()
 		status = readStatus()
-		require.Less(t, w.Elapsed()-began, raft.DefaultElection*5/2)
+		require.Less(t, w.Elapsed()-began, raft.DefaultElection*3/2)
 		require.Equal(t, *groupCount, len(status.Problems))
 		for i, p := range status.Problems {
 			require.Equal(t, []string{"c"}, p.Nodes, p)

@@ -74,7 +74,12 @@ func (c healthCheck) member(ctx context.Context, name string, leaderReport func(
 	defer cancel()
 	fromLeader := make(chan peer.Report, 1)
 	go func() { fromLeader <- leaderReport(name) }()
-	r, clockOffset, err := c.waitForMember(ctx, name)
+	first, stop := c.limitIfUnheard(ctx, name, leaderReport)
+	r, clockOffset, err := c.timedReport(first, name)
+	stop()
+	if err == nil {
+		r, clockOffset = c.waitForMember(ctx, name, r, clockOffset)
+	}
 	leader := <-fromLeader
 	if err != nil {
 		m := MemberHealth{Node: name, Problem: err.Error(), Silent: errors.Is(err, errNoAnswer), OtherGroup: err == errOtherGroup}
@@ -88,6 +93,29 @@ func (c healthCheck) member(ctx context.Context, name string, leaderReport func(
 		Node: name, Problem: problem, LastContact: r.Silence, Lag: c.index - min(c.index, r.Applied),
 		SaveAge: r.SaveAge, ApplyAge: r.ApplyAge, Version: r.Version, Release: r.Release, ClockOffset: clockOffset,
 		FreeSpace: r.FreeSpace, TotalSpace: r.TotalSpace, SnapshotFailure: r.SnapshotFailure,
+	}
+}
+
+// limitIfUnheard returns a context that ends after an election timeout if the leader does not hear a
+// node either. The further time is only for a far node, so a dead one does not delay the check.
+func (c healthCheck) limitIfUnheard(ctx context.Context, name string, leaderReport func(about string) peer.Report) (limited context.Context, stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	timer := time.AfterFunc(c.local.config.Election, func() {
+		defer close(done)
+		unheard := slices.Contains(leaderReport(name).Unheard, name)
+		if !unheard { // the node may have died just before the check
+			unheard = slices.Contains(c.askLeaderOnce(ctx)(name).Unheard, name)
+		}
+		if unheard {
+			cancel()
+		}
+	})
+	return ctx, func() {
+		cancel()
+		if !timer.Stop() {
+			<-done
+		}
 	}
 }
 
@@ -112,21 +140,17 @@ func (c healthCheck) askLeaderOnce(ctx context.Context) func(about string) peer.
 	}
 }
 
-// waitForMember asks a node until it has no problem or a lasting one, and returns its last report.
-// It returns an error if the first request fails.
-func (c healthCheck) waitForMember(ctx context.Context, name string) (r peer.Report, clockOffset time.Duration, err error) {
-	r, clockOffset, err = c.timedReport(ctx, name)
-	if err != nil {
-		return r, 0, err
-	}
+// waitForMember asks a node again until it has no problem or a lasting one. It takes the first result of
+// timedReport, and returns the last.
+func (c healthCheck) waitForMember(ctx context.Context, name string, r peer.Report, clockOffset time.Duration) (peer.Report, time.Duration) {
 	for {
 		problem, lasting := c.problem(r, false)
 		if problem == "" || lasting || c.leader == "" || !wait.Slept(ctx, c.local.config.Heartbeat/2) {
-			return r, clockOffset, nil
+			return r, clockOffset
 		}
 		next, nextOffset, failed := c.timedReport(ctx, name)
 		if failed != nil {
-			return r, clockOffset, nil // r has a problem
+			return r, clockOffset // r has a problem
 		}
 		r, clockOffset = next, nextOffset
 	}

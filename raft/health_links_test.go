@@ -32,7 +32,7 @@ func TestLeaderMayNotStopIfTheOthersCannotReachEachOther(t *testing.T) {
 		d.Partition(abc[:2], abc[2:])
 		began := d.Elapsed()
 		require.Nil(t, d.health("a").Unreachable, "a silent voter is no broken link")
-		require.Less(t, d.Elapsed()-began, raft.DefaultElection*9/4)
+		require.Less(t, d.Elapsed()-began, raft.DefaultElection*5/4)
 	})
 }
 

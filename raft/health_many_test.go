@@ -121,7 +121,7 @@ func TestSilentNodeDelaysManyGroupsAsLongAsOne(t *testing.T) {
 			require.True(t, h.Members[2].Silent)
 			require.Nil(t, h.Unreachable)
 		}
-		require.Less(t, m.Elapsed()-began, raft.DefaultElection*9/4)
+		require.Less(t, m.Elapsed()-began, raft.DefaultElection*5/4)
 	})
 }
 
