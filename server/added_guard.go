@@ -29,7 +29,7 @@ type addedGuard struct {
 	asking    map[string]bool     // the nodes with calls in flight
 	hasAsked  bool                // the first round has begun
 
-	joinedEmpty bool // this process has joined a running cluster with an empty disk
+	joinedEmpty bool // this process has joined a running cluster with a new disk
 	// newDisk is like joinedEmpty, until the node has reached all members. It may have lost groups whose
 	// other nodes are down.
 	newDisk bool
@@ -37,10 +37,11 @@ type addedGuard struct {
 
 // A stateGroup is what an addedGuard uses of the group "state".
 type stateGroup struct {
-	node     *raft.Node
-	ask      dataQuery
-	wasEmpty bool        // at the start
-	founded  func() bool // this node has helped to start the group
+	node       *raft.Node
+	ask        dataQuery
+	founded    func() bool // this process has helped to start the group
+	diskIsNew  bool        // the newDiskMark was set at the start
+	removeMark func()
 }
 
 // A guardedTransport passes a guard to raft.NewHost, which keeps only the transport.
@@ -66,11 +67,11 @@ func newAddedGuard(node string, cluster *gossip.Cluster) *addedGuard {
 }
 
 // activate makes the guard watch the groups that start from now on.
-func (g *addedGuard) activate(diskWasEmpty bool) {
+func (g *addedGuard) activate(diskIsNew bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.active = true
-	g.joinedEmpty, g.newDisk = diskWasEmpty, diskWasEmpty
+	g.joinedEmpty, g.newDisk = diskIsNew, diskIsNew
 }
 
 func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), stop func()) {
@@ -127,16 +128,17 @@ func (g *addedGuard) restoreObstacle(group string) string {
 func (g *addedGuard) run(ctx context.Context, state stateGroup) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	if !state.wasEmpty && !g.awaitInquiry(ctx) {
+	if !state.diskIsNew && !g.awaitInquiry(ctx) {
 		return
 	}
 	if !g.awaitCluster(ctx, state.node) {
 		return
 	}
 	switch {
-	case !state.wasEmpty:
+	case !state.diskIsNew:
 	case state.founded():
 		g.endNewDisk(true)
+		state.removeMark()
 	default:
 		calls.Go(func() { g.reachMembers(ctx, state) })
 	}
@@ -187,7 +189,8 @@ func (g *addedGuard) awaitCluster(ctx context.Context, state *raft.Node) bool {
 	return ctx.Err() == nil
 }
 
-// reachMembers ends newDisk when all members of the group "state" answer.
+// reachMembers ends newDisk when all members of the group "state" answer. It removes the mark when the groups
+// that were started until then have data.
 func (g *addedGuard) reachMembers(ctx context.Context, state stateGroup) {
 	for len(state.ask.survey(ctx, g.findPeers(state.node).members, "state")[0][unknownData]) > 0 {
 		if !wait.Slept(ctx, longestAskInterval) {
@@ -195,6 +198,23 @@ func (g *addedGuard) reachMembers(ctx context.Context, state stateGroup) {
 		}
 	}
 	g.endNewDisk(false)
+	for g.mayLackAGroup() {
+		if !wait.Slept(ctx, shortestAskInterval) {
+			return
+		}
+	}
+	state.removeMark()
+}
+
+func (g *addedGuard) mayLackAGroup() bool {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, q := range g.inquiries {
+		if q.mayBeLost {
+			return true
+		}
+	}
+	return false
 }
 
 // endNewDisk ends newDisk for later groups. If the cluster is as new as the disk, no group can have been lost.

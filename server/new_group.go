@@ -49,7 +49,6 @@ type newGroupGuard struct {
 	cluster   *gossip.Cluster
 	logger    *slog.Logger
 	ask       dataQuery // set while the node starts
-	wasEmpty  bool      // at the start; set before the node starts
 
 	mu        sync.Mutex
 	searching bool              // guarded by mu
@@ -132,13 +131,6 @@ func (g *newGroupGuard) hasAllowedStart() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.allowedStart
-}
-
-// Load notes whether the log is empty. Once the node runs, it may already have entries from a leader.
-func (l guardedLog) Load() (raft.State, error) {
-	state, err := l.Log.Load()
-	l.guard.wasEmpty = state.Snapshot.Index == 0 && len(state.Entries) == 0
-	return state, err
 }
 
 // search ends the search when this node knows the cluster and all seeds that answer, or when no other

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"errors"
+	"io/fs"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/parley-go/parley/admin"
 	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/transport/sim"
@@ -136,14 +138,19 @@ func TestNewGroupBeginsWhileAnotherNodeIsDown(t *testing.T) {
 	})
 }
 
+// stopOtherCopies grows the group "shard" from a to d and e, and crashes those two.
+func (s *site) stopOtherCopies() {
+	s.growShard("d", "e")
+	m := s.servers["a"].Node.Status().Membership
+	m.Voters, m.Learners = abc, []string{"d", "e"} // so the group "state" works without them and the disk of a
+	require.NoError(s.T(), s.servers["a"].Node.Reconfigure(s.within(time.Minute), m))
+	s.crash("d")
+	s.crash("e")
+}
+
 func TestEmptyDiskWaitsForTheDataOfAnAddedGroup(t *testing.T) {
 	simulate(t, 1, abc[:1], abcde[1:], func(t *testing.T, s *site) {
-		s.growShard("d", "e")
-		m := s.servers["a"].Node.Status().Membership
-		m.Voters, m.Learners = abc, []string{"d", "e"} // so the group "state" works without them and the disk of a
-		require.NoError(t, s.servers["a"].Node.Reconfigure(s.within(time.Minute), m))
-		s.crash("d")
-		s.crash("e")
+		s.stopOtherCopies()
 		s.FailDNS(true)
 		s.loseDisks("a")
 		shard := s.startShard("a", "a")
@@ -162,6 +169,61 @@ func TestEmptyDiskWaitsForTheDataOfAnAddedGroup(t *testing.T) {
 		require.Equal(t, "2", s.count(shard, time.Minute))
 		s.requireReady("a")
 		require.True(t, s.status("a").Ready.OK)
+	})
+}
+
+// restart crashes a node, starts it again, and waits for its group "state".
+func (s *site) restart(name string) {
+	s.crash(name)
+	s.start(name)
+	require.NoError(s.T(), s.servers[name].Node.Ready(s.within(time.Minute)))
+}
+
+// findMark uses the stored name, which must never change.
+func (s *site) findMark(name string) error {
+	_, err := machine.Of(s.machines[name]).Disk.Stat("/data/state/NEW_DISK")
+	return err
+}
+
+func TestNewDiskStaysNewUntilItHasItsGroups(t *testing.T) {
+	simulate(t, 1, abc[:1], abcde[1:], func(t *testing.T, s *site) {
+		s.stopOtherCopies()
+		s.loseDisks("a")
+		require.NoError(t, s.servers["a"].Node.Ready(s.within(time.Minute)))
+		s.restart("a")
+		s.requireWaiting(s.startShard("a", "a"), `\["d" "e"\] have not told`)
+
+		s.start("d")
+		s.start("e")
+		time.Sleep(20 * time.Second) // a reaches all members, but gets no data
+		s.crash("d")
+		s.crash("e")
+		s.restart("a")
+		shard := s.startShard("a", "a")
+		s.requireWaiting(shard, `\["d" "e"\] have not told`)
+		require.NoError(t, s.findMark("a"))
+
+		for _, name := range []string{"d", "e"} {
+			s.start(name)
+			s.startShard(name)
+		}
+		require.Equal(t, "2", s.count(shard, time.Minute))
+		time.Sleep(20 * time.Second)
+		for _, name := range abcde {
+			require.ErrorIs(t, s.findMark(name), fs.ErrNotExist, name)
+		}
+	})
+}
+
+func TestRestartedNodeBeginsANewGroupWhileAnotherIsDown(t *testing.T) {
+	simulate(t, 1, abc[:1], abcde[1:], func(t *testing.T, s *site) {
+		time.Sleep(time.Second)
+		s.crash("e")
+		for _, name := range abc[:2] { // the first voter, and one that was added
+			s.restart(name)
+		}
+		s.startShard("a", "a", "b")
+		require.Equal(t, "1", s.count(s.startShard("b", "a", "b"), time.Minute))
 	})
 }
 

@@ -1,0 +1,55 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/parley-go/parley/internal/disk"
+	"github.com/parley-go/parley/raft/wal"
+)
+
+// newDiskName is the name of the file of a newDiskMark. It is stored, so it must never change.
+const newDiskName = "NEW_DISK"
+
+// A newDiskMark is an empty file in the directory of the group "state". It says that the node may lack added
+// groups that it once had. The log cannot say that, because it is empty only until the node has joined.
+type newDiskMark struct {
+	files  disk.FS
+	dir    string
+	logger *slog.Logger
+}
+
+// update sets the mark if the log is empty, and reports whether it is set. Call it before the node starts.
+func (m newDiskMark) update(log wal.Report) (isSet bool, err error) {
+	_, err = m.files.Stat(m.path())
+	if errors.Is(err, fs.ErrNotExist) {
+		if log.Last > 0 || log.Snapshot.Index > 0 {
+			return false, nil
+		}
+		err = m.create()
+	}
+	if err != nil {
+		return false, fmt.Errorf("the mark of a new disk: %w", err)
+	}
+	return true, nil
+}
+
+func (m newDiskMark) create() error {
+	file, err := m.files.Create(m.path())
+	if err != nil {
+		return err
+	}
+	return errors.Join(file.Close(), m.files.SyncDir(m.dir))
+}
+
+// remove needs no sync. A mark that stays only makes the next process ask all members again.
+func (m newDiskMark) remove() {
+	if err := m.files.Remove(m.path()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		m.logger.Warn("server: removing the mark of a new disk has failed", "error", err)
+	}
+}
+
+func (m newDiskMark) path() string { return filepath.Join(m.dir, newDiskName) }
