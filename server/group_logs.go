@@ -37,7 +37,7 @@ func (l *groupLogs) open(group string, config wal.Config) (log *wal.Log, closeLo
 	}
 	if log, err = wal.Open(filepath.Join(l.dir, group), config); err != nil {
 		l.release(group, nil)
-		return nil, nil, err
+		return nil, nil, fmt.Errorf("server: group %q: %w", group, err)
 	}
 	closeOnce := machine.Once(l.machine, func() error {
 		l.release(group, log.Close())
@@ -53,7 +53,7 @@ func (l *groupLogs) reserve(group string) error {
 	case l.stopping:
 		return raft.ErrClosed
 	case l.groups[group]:
-		return fmt.Errorf("%w: the group has been started already; close its node first", ErrInvalid)
+		return fmt.Errorf("%w: the group %q has been started already; close its node first", ErrInvalid, group)
 	}
 	l.groups[group] = true
 	l.inUse.Add(1)

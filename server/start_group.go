@@ -57,7 +57,7 @@ func (s *Server) StartGroup(config raft.Config) (*raft.Node, error) {
 	config.Logger = cmp.Or(config.Logger, s.config.Logger)
 	log, closeLog, err := s.logs.open(config.Group, wal.Config{SegmentSize: groupSegmentSize, DisableSnapshotCheck: durable})
 	if err != nil {
-		return nil, fmt.Errorf("server: group %q: %w", config.Group, err)
+		return nil, err
 	}
 	config.Storage = addedLog{Log: log, group: config.Group, guard: s.added, close: closeLog}
 	node, err := s.Host.Start(config)
