@@ -121,6 +121,11 @@ type Config struct {
 	// the defaults are DefaultSnapshotEntries and DefaultSnapshotBytes. With the defaults and a
 	// DurableStateMachine, the node also waits until these entries have 1/32 of the size
 	// of the last snapshot, or 1 GiB.
+	//
+	// For a follower that catches up, the node keeps a log of four times SnapshotBytes, but at
+	// least 64 MiB and the size of the snapshot. Above 1 GiB (256 MiB on a 32-bit system),
+	// SnapshotBytes counts for this only as far as the log has grown between two snapshots. So a
+	// follower that hangs holds a bounded log also with math.MaxInt64.
 	SnapshotEntries int
 	SnapshotBytes   int64
 	// DisableSnapshots disables snapshots, so that the log grows without limit. The node

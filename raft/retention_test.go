@@ -2,6 +2,7 @@ package raft
 
 import (
 	"math"
+	"slices"
 	"strconv"
 	"testing"
 	"time"
@@ -74,17 +75,21 @@ func TestRetentionEndsAHoldThatNeedsTooMuchMemory(t *testing.T) {
 
 func TestAHigherSnapshotBytesKeepsMoreButNotEverything(t *testing.T) {
 	const entrySize = 1 << 20
-	state, data := State{Hard: HardState{Term: 1, Commit: 5000}}, make([]byte, entrySize)
+	state, data := State{Hard: HardState{Term: 1, Commit: 8000}}, make([]byte, entrySize)
 	for i := range state.Hard.Commit {
 		state.Entries = append(state.Entries, Entry{Index: i + 1, Term: 1, Data: data})
 	}
-	// kept returns how many entries a follower that hangs can hold.
-	kept := func(snapshotBytes int64, period uint64) uint64 {
+	// kept returns how many entries a follower that hangs can hold. The numbers of entries between
+	// two snapshots are periods, over and over.
+	kept := func(snapshotBytes int64, periods ...uint64) uint64 {
 		c, err := core.New(core.Config{ID: "a", Disk: 1, Voters: []string{"a", "b"}, Heartbeat: 1, Election: 10}, state, 0)
 		require.NoError(t, err)
 		r := &retention{core: c, config: &Config{SnapshotBytes: snapshotBytes, Election: 10}, log: &logQueue{}}
 		r.hold(0, "b", 1)
-		for index := period; index <= state.Hard.Commit; index += period {
+		var index uint64
+		for i := 0; index < state.Hard.Commit; i++ {
+			period := periods[i%len(periods)]
+			index = min(index+period, state.Hard.Commit)
 			c.SnapshotSaved(SnapshotInfo{Index: index, Term: 1})
 			if r.snapshotTaken(0, index, 0); !r.isHeld(1) {
 				return index - period
@@ -93,11 +98,37 @@ func TestAHigherSnapshotBytesKeepsMoreButNotEverything(t *testing.T) {
 		return state.Hard.Commit
 	}
 	require.EqualValues(t, 200, kept(DefaultSnapshotBytes, 100))
-	for _, snapshotBytes := range []int64{256 << 20, 1 << 62, math.MaxInt64} {
-		require.EqualValues(t, 1000, kept(snapshotBytes, 100))
+	require.EqualValues(t, 1000, kept(256<<20, 100))
+	if strconv.IntSize == 32 {
+		require.EqualValues(t, 1000, kept(math.MaxInt64, 100))
+		return
 	}
-	if strconv.IntSize == 64 {
-		require.EqualValues(t, 4000, kept(1<<30, 100), "four times the limit, although snapshots are taken sooner")
-		require.EqualValues(t, 4000, kept(math.MaxInt64, 1000))
+	for _, snapshotBytes := range []int64{1 << 30, 1 << 40, 1 << 62, math.MaxInt64} {
+		require.EqualValues(t, 4000, kept(snapshotBytes, 100), "SnapshotBytes is %d", snapshotBytes)
+	}
+	require.EqualValues(t, 6000, kept(math.MaxInt64, 1500), "four times the log between two snapshots")
+	require.EqualValues(t, 6000, kept(math.MaxInt64, 1500, 100, 100, 100, 100, 100), "also if some are taken sooner")
+}
+
+func TestHoldLimitIsMonotoneAndBounded(t *testing.T) {
+	var values []int64
+	for shift := range 63 {
+		power := int64(1) << shift
+		values = append(values, power, power+1, power+power/2, power-1+power)
+	}
+	slices.Sort(values)
+	for _, period := range []int64{0, 1 << 20, 1 << 30, 3 << 30, 1 << 40} {
+		for _, size := range []int64{0, 100 << 20, 1 << 36} {
+			var previous int64
+			for _, snapshotBytes := range values {
+				limit := holdLimit(snapshotBytes, period, size)
+				require.GreaterOrEqual(t, limit, previous, "SnapshotBytes is %d", snapshotBytes)
+				require.LessOrEqual(t, limit, max(4<<30, 4*period, size), "SnapshotBytes is %d", snapshotBytes)
+				if snapshotBytes <= max(plainSnapshotBytes, period) {
+					require.Equal(t, max(4*snapshotBytes, 64<<20, size), limit, "SnapshotBytes is %d", snapshotBytes)
+				}
+				previous = limit
+			}
+		}
 	}
 }
