@@ -120,6 +120,11 @@ func TestBalancerRecoversFromAnyTimes(t *testing.T) {
 		callsOfC := func(int) bool { return call(cIsSlow, nil) == "c" }
 		count(1000, callsOfC)
 		require.Less(t, count(500, callsOfC), 50, "the slow backend is avoided")
+		for s := range b.Backends() {
+			if s.Name != "c" { // c gets too few calls for an exact average
+				require.InEpsilon(t, 50*time.Millisecond, s.Latency, 0.05)
+			}
+		}
 	})
 }
 
