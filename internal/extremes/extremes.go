@@ -107,6 +107,9 @@ func (s Subject[C]) tryField(t *testing.T, base C, f field, usual int) bool {
 		t.Errorf("%s=%v allows %d steps, and the base only %d", f.name, f.valueAt(smallest), allowed, usual)
 	}
 	for _, rank := range f.highRanks(largest) {
+		if !isLimit && !s.Accepts(with(base, f, f.valueAt(rank))) {
+			continue // only a limit must accept all values between its bounds
+		}
 		if allowed := work(f.valueAt(rank)); isLimit && allowed < usual {
 			t.Errorf("%s=%v allows %d steps, and the base %d", f.name, f.valueAt(rank), allowed, usual)
 		}

@@ -20,8 +20,8 @@
 // Each key has one token bucket. In any time t, all clients together take at most
 // burst + limit*t tokens. Only the clock of the Redis server matters, not those of the
 // clients. A key expires when its bucket is full again. A call takes its tokens once, even if
-// the client sends it again after a lost answer. Only while its slot of a cluster moves, such a
-// call can take them twice.
+// the client sends it again after a lost answer. Such a call can take them twice only while its
+// slot of a cluster moves, or if it is sent again after more than ten minutes.
 //
 // Stores share their buckets only if they have the same Name and Prefix, whatever the keys
 // contain. If you change the limit of such Stores, buckets keep their tokens, up to the new

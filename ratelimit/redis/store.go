@@ -74,6 +74,10 @@ var source string // constant: the script
 // maxExact is the largest number in the script. Lua calculates exactly up to 2^53.
 const maxExact = 1 << 52
 
+// maxResend limits how long the Redis server keeps a key for each call, by which it recognizes that
+// the client has sent the call again. Otherwise an unlimited Config.Timeout would fill its memory.
+const maxResend = 10 * time.Minute
+
 // New returns a Store that uses client, for example a *redis.Client of
 // github.com/redis/go-redis/v9. The caller has to close the client. New sends nothing to the
 // server. The error is ErrInvalid and names the invalid field.
@@ -203,7 +207,7 @@ func (s *Store) run(ctx context.Context, key string, n int) ([]int64, error) {
 }
 
 func (s *Store) runScript(ctx context.Context, keys []string, n int, unhashed string) ([]int64, error) {
-	resendMillis := s.config.Timeout.Milliseconds() + 1 // the client sends nothing after ctx has ended
+	resendMillis := min(s.config.Timeout, maxResend).Milliseconds() + 1 // the client sends nothing after ctx has ended
 	return s.script.Run(ctx, s.client, keys, s.unitsPerMicro, s.unitsPerToken, s.config.Burst, n, s.id, resendMillis, unhashed).Int64Slice()
 }
 
