@@ -57,13 +57,15 @@ func TestExtremes(t *testing.T) {
 }
 
 // triedInPackage lists the configurations whose subject is in numbers_test.go of their own package.
-// The simulator reports an invalid one only by failing the test, and Pebble is too large a dependency.
-var triedInPackage = []string{"quorum/pebble.Config", "transport/sim.Config", "transport/sim.Faults", "transport/sim.Uneven"}
+// The simulator reports an invalid one only by failing the test. The others need a server or a large
+// dependency.
+var triedInPackage = []string{
+	"pubsub/jetstream.Config", "quorum/pebble.Config", "ratelimit/redis.Config",
+	"transport/sim.Config", "transport/sim.Faults", "transport/sim.Uneven",
+}
 
 // notTried lists the configurations without a subject, and why.
 var notTried = map[string]string{
-	"pubsub/jetstream.Config":         "needs a server",
-	"ratelimit/redis.Config":          "needs a server",
 	"transport/transporttest.Network": "describes the transport under test, and configures nothing",
 }
 
