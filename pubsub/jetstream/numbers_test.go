@@ -3,6 +3,7 @@ package jetstream_test
 import (
 	"context"
 	"errors"
+	"flag"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -16,21 +17,33 @@ import (
 	"github.com/parley-go/parley/pubsub/jetstream"
 )
 
-func TestEveryAcceptedNumberWorks(t *testing.T) {
-	for name, base := range map[string]jetstream.Config{"default": {}, "old groups": {DisableGroupUpgrade: true}} {
-		t.Run(name, extremes.Subject[jetstream.Config]{
-			Bases: []jetstream.Config{base},
-			Accepts: func(c jetstream.Config) bool {
-				_, err := jetstream.Connect(nil, c) // Connect checks c before the connection
-				return strings.HasSuffix(err.Error(), "the connection is nil")
-			},
-			Work: func(t *testing.T, c jetstream.Config) (steps int) {
-				inVirtualTime(t, func(t *testing.T, s *server.Server) { steps = useBroker(t, (&link{server: s}).connect(t, c), c) })
-				return steps
-			},
-			NotLimits: []string{"Replicas"},
-		}.Try)
+var withOldGroups = flag.Bool("oldgroups", false, "also try extreme numbers with groups of format 1, which are slow to create")
+
+func TestEveryAcceptedNumberWorks(t *testing.T) { tryExtremes(t, jetstream.Config{}) }
+
+func TestEveryAcceptedNumberWorksWithOldGroups(t *testing.T) {
+	if !*withOldGroups {
+		t.Skip("needs -oldgroups")
 	}
+	tryExtremes(t, jetstream.Config{DisableGroupUpgrade: true})
+}
+
+func tryExtremes(t *testing.T, base jetstream.Config) {
+	extremes.Subject[jetstream.Config]{
+		Bases: []jetstream.Config{base},
+		Accepts: func(c jetstream.Config) bool {
+			_, err := jetstream.Connect(nil, c) // Connect checks c before the connection
+			return strings.HasSuffix(err.Error(), "the connection is nil")
+		},
+		Work: func(t *testing.T, c jetstream.Config) (steps int) {
+			inVirtualTime(t, func(t *testing.T, s *server.Server) {
+				broker := (&link{server: s}).connect(t, c)
+				steps = useBroker(t, broker, c)
+			})
+			return steps
+		},
+		NotLimits: []string{"Replicas"},
+	}.Try(t)
 }
 
 // useBroker counts the duplicates that a topic recognizes, the messages that a group handles at their
