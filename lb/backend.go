@@ -94,8 +94,8 @@ type Status struct {
 	InFlight int
 	// Latency and Success are the average latency and the success rate, from 0 to 1, of
 	// recent calls. They are 0 before the first call, and unless the policy is LatencyAware
-	// or a PolicyFunc. Latency can be off by up to a tick of the clock, which lasts up to 16 ms
-	// on Windows.
+	// or a PolicyFunc. Latency can be far too low if most calls are shorter than a tick of the
+	// clock, which lasts up to 16 ms on Windows.
 	Latency time.Duration
 	Success float64
 	// Ejections is how many times the backend has been ejected.

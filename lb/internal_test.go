@@ -72,11 +72,10 @@ func TestDrawTwoReturnsDifferentBackendsWithEqualChances(t *testing.T) {
 }
 
 func TestAveragePacksAndUnpacks(t *testing.T) {
-	for _, a := range []average{{}, {1, 0, 1, true}, {1e9, 1, minCalls, false}, {12345.678, 0.5, 3, false}, {math.MaxFloat32, 0.001, 255, true}} {
+	for _, a := range []average{{}, {1, 0, 1}, {1e9, 1, minCalls}, {12345.678, 0.5, 3}, {math.MaxFloat32, 0.001, 255}} {
 		got := unpackAverage(a.pack())
 		require.Equal(t, a.latency, got.latency)
 		require.Equal(t, a.calls, got.calls)
-		require.Equal(t, a.coarseClock, got.coarseClock)
 		require.InDelta(t, a.failureRate, got.failureRate, 1e-6)
 	}
 }

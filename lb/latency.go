@@ -19,14 +19,12 @@ type average struct {
 	latency     float32 // in ns; if calls is 0, a lower bound from cancelled and failed calls
 	failureRate float32 // from 0 to 1, with a precision of 24 bits
 	calls       uint8   // that were counted, up to minCalls
-	coarseClock bool    // a call has been shorter than a tick of the clock
 }
 
 const (
 	minCalls          = 4       // before the latency is used
 	latencyHalfLife   = 1e9     // ns; a call this long after the previous one has weight 1/2 in the average
 	maxLatencyFactor  = 4       // one call counts as at most so many times the average latency
-	maxTick           = 16e6    // ns; with a coarse clock, one call may always count as so long
 	failureWeight     = 1.0 / 8 // of one call in the failure rate
 	minFailureRate    = 0.01    // a lower failure rate is ignored
 	idleHalfLife      = 2.5e9   // ns; without calls, latency and failure rate are halved in this time
@@ -39,26 +37,18 @@ const (
 	maxPause     = 60e9 // ns
 )
 
-const (
-	failureRateUnit = 1<<24 - 1
-	coarseClockBit  = 1 << 63 // in place of the sign of the latency
-)
+const failureRateUnit = 1<<24 - 1
 
 func (a average) pack() uint64 {
 	failureRate := uint32(a.failureRate * failureRateUnit)
-	packed := uint64(math.Float32bits(a.latency))<<32 | uint64(failureRate)<<8 | uint64(a.calls)
-	if a.coarseClock {
-		packed |= coarseClockBit
-	}
-	return packed
+	return uint64(math.Float32bits(a.latency))<<32 | uint64(failureRate)<<8 | uint64(a.calls)
 }
 
 func unpackAverage(packed uint64) average {
 	return average{
-		latency:     math.Float32frombits(uint32(packed &^ coarseClockBit >> 32)),
+		latency:     math.Float32frombits(uint32(packed >> 32)),
 		failureRate: float32(uint32(packed)>>8) / failureRateUnit,
 		calls:       uint8(packed),
-		coarseClock: packed&coarseClockBit != 0,
 	}
 }
 
@@ -69,7 +59,6 @@ func (e *latencyEstimate) record(now, latency int64, o outcome) {
 	for {
 		old := e.packed.Load()
 		updated := unpackAverage(old).add(sinceLast, float32(max(latency, 1)), o)
-		updated.coarseClock = updated.coarseClock || latency == 0
 		if e.packed.CompareAndSwap(old, updated.pack()) {
 			return
 		}
@@ -125,13 +114,7 @@ func (a average) add(sinceLast, latency float32, o outcome) average {
 		weight = max(weight, 1/float32(a.calls)) // the first calls have equal weights
 	}
 	if a.calls > 1 {
-		// A coarse clock measures most short calls as 0, and a few as a whole tick. The average is
-		// right only if these count in full.
-		limit := maxLatencyFactor * a.latency
-		if a.coarseClock {
-			limit = max(limit, maxTick)
-		}
-		latency = min(latency, limit)
+		latency = min(latency, maxLatencyFactor*a.latency)
 	}
 	a.latency += (latency - a.latency) * weight
 	if a.latency == 0 { // by rounding; the average could never rise again

@@ -1,7 +1,6 @@
 package lb_test
 
 import (
-	"math/rand/v2"
 	"testing"
 	"time"
 
@@ -42,24 +41,6 @@ func TestLatencyAwareRestoresTheShareAfterAFault(t *testing.T) {
 			run(15, healthy)
 			require.InDelta(t, 1.0/3, run(5, healthy), 0.05)
 		})
-	}
-}
-
-func TestLatencyOfCallsThatAreShorterThanATick(t *testing.T) {
-	const latency, calls = 300 * time.Microsecond, 5000
-	for _, tick := range []time.Duration{time.Millisecond, 15600 * time.Microsecond} {
-		c, random := newClock(), rand.New(rand.NewPCG(1, 2))
-		coarseNow := func() time.Time { return c.now().Truncate(tick) }
-		b := newBalancer(t, lb.Config{Seed: 1, Now: coarseNow}, backends(1)...)
-		var sum time.Duration
-		for range calls {
-			p := pick(t, b, lb.Request{})
-			c.advance(latency)
-			p.Done(nil)
-			c.advance(time.Duration(random.Int64N(int64(300 * time.Millisecond))))
-			sum += status(t, b, "b0").Latency
-		}
-		require.InEpsilon(t, latency, sum/calls, 0.3, "a tick of %v", tick)
 	}
 }
 
