@@ -190,7 +190,7 @@ func (g *addedGuard) awaitCluster(ctx context.Context, state *raft.Node) bool {
 }
 
 // reachMembers ends newDisk when all members of the group "state" answer. It removes the mark when the groups
-// that were started until then have data.
+// that were started until then have data, or are known to be new.
 func (g *addedGuard) reachMembers(ctx context.Context, state stateGroup) {
 	for len(state.ask.survey(ctx, g.findPeers(state.node).members, "state")[0][unknownData]) > 0 {
 		if !wait.Slept(ctx, longestAskInterval) {
@@ -210,7 +210,7 @@ func (g *addedGuard) mayLackAGroup() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, q := range g.inquiries {
-		if q.mayBeLost {
+		if q.mayBeLost && !q.isNew() {
 			return true
 		}
 	}

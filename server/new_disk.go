@@ -45,9 +45,13 @@ func (m newDiskMark) create() error {
 	return errors.Join(file.Close(), m.files.SyncDir(m.dir))
 }
 
-// remove needs no sync. A mark that stays only makes the next process ask all members again.
+// remove only logs a failure. With a mark that stays, the next process waits for all members again.
 func (m newDiskMark) remove() {
-	if err := m.files.Remove(m.path()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	err := m.files.Remove(m.path())
+	if err == nil {
+		err = m.files.SyncDir(m.dir)
+	}
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		m.logger.Warn("server: removing the mark of a new disk has failed", "error", err)
 	}
 }

@@ -227,6 +227,26 @@ func TestRestartedNodeBeginsANewGroupWhileAnotherIsDown(t *testing.T) {
 	})
 }
 
+func TestCrashMakesNoDiskNewAgain(t *testing.T) {
+	simulate(t, 1, abc, nil, func(t *testing.T, s *site) {
+		time.Sleep(time.Second)
+		for _, name := range abc {
+			s.crash(name)
+			s.machines[name] = s.Restart(name, nil)
+			require.ErrorIs(t, s.findMark(name), fs.ErrNotExist, name)
+		}
+	})
+}
+
+func TestGroupThatNobodyHasKeepsNoDiskNew(t *testing.T) {
+	simulate(t, 1, abc, nil, func(t *testing.T, s *site) {
+		s.loseDisks("b")
+		s.startShard("b")
+		time.Sleep(20 * time.Second)
+		require.ErrorIs(t, s.findMark("b"), fs.ErrNotExist)
+	})
+}
+
 func TestEmptyDiskIsNotReadyWithAGroupThatItStartsLate(t *testing.T) {
 	simulate(t, 1, abc, nil, func(t *testing.T, s *site) {
 		require.NoError(t, s.growShard("b")["b"].Close())
