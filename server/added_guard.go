@@ -33,6 +33,7 @@ type addedGuard struct {
 	// newDisk is like joinedEmpty, until the node has reached all members. It may have lost groups whose
 	// other nodes are down.
 	newDisk bool
+	lacking map[string]bool // the groups that were closed while they may have been lost
 }
 
 // A stateGroup is what an addedGuard uses of the group "state".
@@ -63,7 +64,10 @@ func (t guardedTransport) WatchEmptyGroup(group string) (isNew func() (isNew, de
 }
 
 func newAddedGuard(node string, cluster *gossip.Cluster) *addedGuard {
-	return &addedGuard{node: node, cluster: cluster, wake: make(chan struct{}, 1), inquiries: map[string]*inquiry{}, asking: map[string]bool{}}
+	return &addedGuard{
+		node: node, cluster: cluster, wake: make(chan struct{}, 1),
+		inquiries: map[string]*inquiry{}, asking: map[string]bool{}, lacking: map[string]bool{},
+	}
 }
 
 // activate makes the guard watch the groups that start from now on.
@@ -80,7 +84,8 @@ func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), st
 	if !g.active {
 		return func() (bool, bool) { return false, true }, func() {}
 	}
-	q := newInquiry(g.newDisk)
+	q := newInquiry(g.newDisk || g.lacking[group])
+	delete(g.lacking, group)
 	early := !g.hasAsked // the node may have restarted without the storage of this group
 	g.inquiries[group] = q
 	wait.Wake(g.wake)
@@ -95,14 +100,19 @@ func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), st
 		}
 		return q.isNew(), true
 	}
-	return isNew, func() { g.end(group, q) }
+	return isNew, func() { g.end(group, q, unknownData) }
 }
 
-func (g *addedGuard) end(group string, q *inquiry) {
+// end ends an inquiry. own is what this node has of the group.
+func (g *addedGuard) end(group string, q *inquiry, own dataKind) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.inquiries[group] == q {
-		delete(g.inquiries, group)
+	if g.inquiries[group] != q {
+		return
+	}
+	delete(g.inquiries, group)
+	if own != groupData && q.mayLackData() {
+		g.lacking[group] = true
 	}
 }
 
@@ -210,11 +220,11 @@ func (g *addedGuard) mayLackAGroup() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, q := range g.inquiries {
-		if q.mayBeLost && !q.isNew() {
+		if q.mayLackData() {
 			return true
 		}
 	}
-	return false
+	return len(g.lacking) > 0
 }
 
 // endNewDisk ends newDisk for later groups. If the cluster is as new as the disk, no group can have been lost.
@@ -224,6 +234,9 @@ func (g *addedGuard) endNewDisk(clusterIsNew bool) {
 	g.joinedEmpty, g.newDisk = !clusterIsNew, false
 	for _, q := range g.inquiries {
 		q.mayBeLost = q.mayBeLost && !clusterIsNew
+	}
+	if clusterIsNew {
+		clear(g.lacking)
 	}
 }
 
@@ -252,7 +265,7 @@ func union(lists ...[]string) []string {
 func (g *addedGuard) endFinished(ctx context.Context, ask dataQuery) {
 	for group, q := range g.openInquiries() {
 		if ask(ctx, g.node, group) == groupData {
-			g.end(group, q)
+			g.end(group, q, groupData)
 		}
 	}
 }

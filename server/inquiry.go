@@ -102,6 +102,9 @@ func (q *inquiry) isNew() bool {
 	return len(q.nodesWith(groupData, backupData)) == 0
 }
 
+// mayLackData reports whether this node may have lost data of the group with its disk.
+func (q *inquiry) mayLackData() bool { return q.mayBeLost && !q.isNew() }
+
 // obstacle returns why an empty node must not help to start the group, or "".
 func (q *inquiry) obstacle() string {
 	withData, closed, unanswered := q.nodesWith(groupData, backupData), q.nodesWith(closedLog), q.unanswered()

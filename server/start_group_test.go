@@ -191,15 +191,20 @@ func TestNewDiskStaysNewUntilItHasItsGroups(t *testing.T) {
 		s.loseDisks("a")
 		require.NoError(t, s.servers["a"].Node.Ready(s.within(time.Minute)))
 		s.restart("a")
-		s.requireWaiting(s.startShard("a", "a"), `\["d" "e"\] have not told`)
+		shard := s.startShard("a", "a")
+		s.requireWaiting(shard, `\["d" "e"\] have not told`)
 
 		s.start("d")
 		s.start("e")
 		time.Sleep(20 * time.Second) // a reaches all members, but gets no data
 		s.crash("d")
 		s.crash("e")
+		require.NoError(t, shard.Close())
+		time.Sleep(15 * time.Second)
+		shard = s.startShard("a", "a")
+		s.requireWaiting(shard, `\["d" "e"\] have not told`)
 		s.restart("a")
-		shard := s.startShard("a", "a")
+		shard = s.startShard("a", "a")
 		s.requireWaiting(shard, `\["d" "e"\] have not told`)
 		require.NoError(t, s.findMark("a"))
 

@@ -7,7 +7,6 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -67,17 +66,6 @@ func TestOnlyTheShardsOfAReplacedNodeMove(t *testing.T) {
 	after, err := place(replaceRemoved(nodes, []string{"a", "b", "d", "e", "f", "g"}))
 	require.NoError(t, err)
 	require.Equal(t, strings.ReplaceAll(fmt.Sprint(before), "c", "f"), fmt.Sprint(after))
-}
-
-func TestSurvivorKeepsItsShardsInAnyOrderOfARecovery(t *testing.T) {
-	for place := range 4 {
-		nodes, voters := []string{"a", "b", "c", "d", "e"}, []string{"a"}
-		for _, added := range slices.Insert([]string{"f", "g", "h"}, place, "b") {
-			voters = append(voters, added)
-			nodes = replaceRemoved(nodes, voters)
-		}
-		require.Equal(t, []string{"a", "b", "f", "g", "h"}, nodes, "added in the order %q", voters)
-	}
 }
 
 // A site runs nodes on simulated machines.

@@ -42,14 +42,7 @@ func place(nodes []string) (p placement, err error) {
 }
 
 // replaceRemoved gives the position of each node that is no longer a voter to a voter that has none.
-//
-// After a recovery, most nodes are no voters, but some may return with the last copy of a shard. They keep
-// their positions until there are voters for all positions.
 func replaceRemoved(nodes, voters []string) []string {
-	removed := slices.DeleteFunc(slices.Clone(nodes), func(name string) bool { return slices.Contains(voters, name) })
-	if len(removed) > len(nodes)/2 && len(voters) < len(nodes) {
-		return nodes
-	}
 	nodes = slices.Clone(nodes)
 	for _, voter := range voters {
 		free := slices.IndexFunc(nodes, func(name string) bool { return !slices.Contains(voters, name) })
