@@ -30,13 +30,13 @@ type hostGuard interface {
 	// WatchEmptyGroup is called for a node that starts without data, or with only a backup. isNew returns
 	// Status.NewGroup, which may be undecided for a moment after the start. stop is called when the node
 	// closes, possibly more than once.
-	WatchEmptyGroup(group string) (isNew func() (isNew, decided bool), stop func())
+	WatchEmptyGroup(group string) (isNew func() (isNew, decided bool), stop func(hasData bool))
 }
 
 // A groupWatch has the results of hostGuard.WatchEmptyGroup, or else nil.
 type groupWatch struct {
 	isNew func() (isNew, decided bool)
-	stop  func()
+	stop  func(hasData bool)
 }
 
 // watchIfEmpty tells the guard of the host of a node that has not started yet.
@@ -82,7 +82,8 @@ func (n *Node) unlessNewGroup(ctx context.Context, check func() error) error {
 // releaseGuards is called when the node no longer uses its storage.
 func (n *Node) releaseGuards() {
 	if n.watch.stop != nil {
-		n.watch.stop()
+		hasData, onlyBackup := describeData(n.local.reportProgress())
+		n.watch.stop(hasData && !onlyBackup)
 	}
 	if owned, ok := n.config.Storage.(ownedStorage); ok {
 		owned.NodeClosed()

@@ -59,7 +59,7 @@ func (t guardedTransport) Unguarded() transport.Transport { return t.Transport }
 func (t guardedTransport) HasLog(group string) bool { return t.logs.exists(group) }
 
 // WatchEmptyGroup is called when a node starts without data, or with only a backup.
-func (t guardedTransport) WatchEmptyGroup(group string) (isNew func() (isNew, decided bool), stop func()) {
+func (t guardedTransport) WatchEmptyGroup(group string) (isNew func() (isNew, decided bool), stop func(hasData bool)) {
 	return t.guard.watch(group)
 }
 
@@ -78,11 +78,11 @@ func (g *addedGuard) activate(diskIsNew bool) {
 	g.joinedEmpty, g.newDisk = diskIsNew, diskIsNew
 }
 
-func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), stop func()) {
+func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), stop func(hasData bool)) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.active {
-		return func() (bool, bool) { return false, true }, func() {}
+		return func() (bool, bool) { return false, true }, func(bool) {}
 	}
 	q := newInquiry(g.newDisk || g.lacking[group])
 	delete(g.lacking, group)
@@ -100,18 +100,18 @@ func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), st
 		}
 		return q.isNew(), true
 	}
-	return isNew, func() { g.end(group, q, unknownData) }
+	return isNew, func(hasData bool) { g.end(group, q, hasData) }
 }
 
-// end ends an inquiry. own is what this node has of the group.
-func (g *addedGuard) end(group string, q *inquiry, own dataKind) {
+// end ends an inquiry. hasData says whether this node has data of the group.
+func (g *addedGuard) end(group string, q *inquiry, hasData bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.inquiries[group] != q {
 		return
 	}
 	delete(g.inquiries, group)
-	if own != groupData && q.mayLackData() {
+	if !hasData && q.mayLackData() {
 		g.lacking[group] = true
 	}
 }
@@ -265,7 +265,7 @@ func union(lists ...[]string) []string {
 func (g *addedGuard) endFinished(ctx context.Context, ask dataQuery) {
 	for group, q := range g.openInquiries() {
 		if ask(ctx, g.node, group) == groupData {
-			g.end(group, q, groupData)
+			g.end(group, q, true)
 		}
 	}
 }

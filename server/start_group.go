@@ -33,8 +33,8 @@ const (
 // A node without data of the group, or with only a Backup, helps to start it only after the other running
 // nodes have answered that they have none, or no newer data. This node must be a member of the group "state"
 // for that. If it has joined that group with an empty disk, it also waits for members that are down, even
-// after a restart, unless it has reached all members before this call. Status.NoLeaderReason says what it
-// waits for.
+// after a restart, unless it has reached all members before this call. If a group is closed while it waits
+// for its data, the next process must reach all members again. Status.NoLeaderReason says what it waits for.
 //
 // Closing the node closes its log, and so does closing the server. The files stay, and keep the group from
 // beginning again on other nodes. To reuse the name for a new group, remove them on all nodes.

@@ -243,6 +243,18 @@ func TestCrashMakesNoDiskNewAgain(t *testing.T) {
 	})
 }
 
+func TestGroupThatIsClosedWithDataKeepsNoDiskNew(t *testing.T) {
+	simulate(t, 1, abc[:1], nil, func(t *testing.T, s *site) {
+		s.machines["b"] = s.Join("b")
+		s.start("b")
+		shard := s.growShard("b")["b"]
+		require.NoError(t, shard.Close())
+		require.NoError(t, s.servers["a"].Node.AddVoter(s.within(time.Minute), "b"))
+		time.Sleep(20 * time.Second)
+		require.ErrorIs(t, s.findMark("b"), fs.ErrNotExist)
+	})
+}
+
 func TestGroupThatNobodyHasKeepsNoDiskNew(t *testing.T) {
 	simulate(t, 1, abc, nil, func(t *testing.T, s *site) {
 		s.loseDisks("b")
