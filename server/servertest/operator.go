@@ -169,6 +169,16 @@ func (c *cluster) replaceDisk(h *host) {
 	c.wipe(h)
 }
 
+// replaceDamagedDisk follows the runbook if a node does not start because its files are damaged.
+func (c *cluster) replaceDamagedDisk(h *host) (replaced bool) {
+	if !errors.As(h.supervisor.exit(), new(*wal.CorruptError)) || !c.dataSurvives(h) {
+		return false
+	}
+	c.log.notef("replace the damaged disk of %v", h)
+	c.wipe(h)
+	return true
+}
+
 // wipeWithBackup is a mistake, because a backup starts a new group. A node that is not among
 // Config.Voters ignores the backup. Otherwise the status must name it.
 func (c *cluster) wipeWithBackup(what string, backup []byte, hosts ...*host) {

@@ -147,8 +147,9 @@ func (c *cluster) checkProgress(jobRuns bool) {
 // again. It does so in two rounds of three.
 func (c *cluster) checkLossOfMember(said survey) {
 	h, gently, skip := c.victim(), c.rand.IntN(2) == 0, c.rand.IntN(3) == 0
+	stopped := h.process()
 	switch {
-	case skip || h.process() == nil || c.log.failed():
+	case skip || stopped == nil || c.log.failed():
 		return
 	case gently || len(said.calm) == 0:
 		if !c.stopIfAllowed(h) {
@@ -161,9 +162,13 @@ func (c *cluster) checkLossOfMember(said survey) {
 	}
 	c.log.notef("start %v again", h)
 	c.start(h)
-	if !c.becomesReady(h, 30*time.Second) && len(said.calm) == len(c.members()) {
-		c.failf(ruleCalm, "no member had problems, and %v is not ready 30 s after its start", h)
+	if c.becomesReady(h, 30*time.Second) || len(said.calm) < len(c.members()) {
+		return
 	}
+	if stopped.replica.durable && c.replaceDamagedDisk(h) && c.becomesReady(h, 30*time.Second) {
+		return // such a node keeps no older snapshot, and reads its newest one only when it needs it
+	}
+	c.failf(ruleCalm, "no member had problems, and %v is not ready 30 s after its start", h)
 }
 
 // checkWritesResume checks that a write succeeds after a member has stopped.
