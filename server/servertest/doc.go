@@ -72,7 +72,8 @@
 //   - While a link loses a fifth of its packets, the write after a stop in rules 4 and 5 may take a
 //     minute longer. TCP can pause for seconds on such a link, and the remaining majority may depend on it.
 //   - In rule 4, a node with a raft.DurableStateMachine may refuse to start with a damaged snapshot,
-//     because it keeps no older one. The operator then replaces its disk, and it must become ready.
+//     because it keeps no entries with which an older one could replace it. The operator then replaces
+//     its disk, and it must become ready.
 //   - In rule 6, a failure of DNS, or a Backup that should not be set, must be named only if a member
 //     is not ready. Lossy and slow links, and a damaged snapshot that no node has read, need not be named.
 //

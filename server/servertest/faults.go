@@ -17,6 +17,8 @@ type fault struct {
 	stillAnswers bool    // they are slow, but other nodes reach them
 	onlyLookups  bool    // the hosts that need no DNS stay sound
 
+	damagesSnapshot bool // of the group "state" on these hosts
+
 	links []link // that are cut or degraded; each has an end in touches
 	lossy bool   // these links can be silent for seconds at any time
 

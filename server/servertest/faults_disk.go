@@ -50,7 +50,7 @@ func (c *cluster) damageSnapshot(h *host) {
 		return
 	}
 	flip := func() { disk.FlipBit(newest, int64(len(intact)/2), 0) }
-	c.begin(&fault{what: "the snapshot of " + withRole(h) + " is damaged", touches: []*host{h}, mayExit: true, end: func() {
+	c.begin(&fault{what: "the snapshot of " + withRole(h) + " is damaged", touches: []*host{h}, mayExit: true, damagesSnapshot: true, end: func() {
 		if now, _ := disk.ReadFile(newest); len(now) == len(intact) && !bytes.Equal(now, intact) {
 			flip()
 		}

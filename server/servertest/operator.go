@@ -169,9 +169,11 @@ func (c *cluster) replaceDisk(h *host) {
 	c.wipe(h)
 }
 
-// replaceDamagedDisk follows the runbook if a node does not start because its files are damaged.
+// replaceDamagedDisk follows the runbook if a node does not start while the test has damaged its snapshot.
 func (c *cluster) replaceDamagedDisk(h *host) (replaced bool) {
-	if !errors.As(h.supervisor.exit(), new(*wal.CorruptError)) || !c.dataSurvives(h) {
+	damaged := slices.ContainsFunc(c.faults, func(f *fault) bool { return f.damagesSnapshot && slices.Contains(f.touches, h) })
+	refuses := h.process() == nil && h.supervisor.exit() != nil
+	if !damaged || !refuses || !c.dataSurvives(h) {
 		return false
 	}
 	c.log.notef("replace the damaged disk of %v", h)

@@ -166,7 +166,8 @@ func (c *cluster) checkLossOfMember(said survey) {
 		return
 	}
 	if stopped.replica.durable && c.replaceDamagedDisk(h) && c.becomesReady(h, 30*time.Second) {
-		return // such a node keeps no older snapshot, and reads its newest one only when it needs it
+		c.noticeReadyDisks()
+		return
 	}
 	c.failf(ruleCalm, "no member had problems, and %v is not ready 30 s after its start", h)
 }
