@@ -42,7 +42,8 @@ type AdaptiveConfig struct {
 	// shared fairly: a caller that sends more calls gets more of it.
 	DisableWaiting bool
 	// WaitFor is how long a call may wait, from 1 ms to 1 min. It should be long enough
-	// for a burst to pass. Default 100 ms.
+	// for a burst to pass. If the contexts of the calls have no deadline, as in Middleware,
+	// WaitFor and a slow call together must fit into the callers' timeout. Default 100 ms.
 	WaitFor time.Duration
 	// WaitTarget replaces WaitFor while a caller is overloaded. A caller is overloaded if it
 	// has had waiting calls without a break for longer than WaitFor. Then a longer wait would
@@ -126,12 +127,18 @@ type Adaptive struct {
 	sequence    uint64             // orders arrivals and admissions
 	stats       AdaptiveStats      // only the totals and Latency
 
+	overload overloadWatch
+	// WaitTarget empties the queue also while an overload goes on. So until this time, a short wait
+	// does not show that the overload has ended.
+	drainingUntil int64
+
 	// What has happened since the limit was last computed.
 	windowStart int64
 	latencySum  time.Duration // of the calls in successes
 	successes   int           // including slow calls that were cancelled
 	overloads   int
 	maxInUse    int
+	hangUps     hangUps
 }
 
 // A caller is one user of an Adaptive. Adaptive.mu guards all fields except the first three.
@@ -156,6 +163,7 @@ func NewAdaptive(config AdaptiveConfig) (*Adaptive, error) {
 		config: c, start: time.Now().Add(-1), controller: c.Algorithm.newController(),
 		limit: float64(c.Initial), callers: map[string]*caller{},
 	}
+	a.overload.start = a.start
 	a.anonymous = caller{adaptive: a, share: c.share("")}
 	return a, nil
 }
@@ -191,7 +199,7 @@ func (a *Adaptive) acquire(ctx context.Context, name string) (Permit, error) {
 		return Permit{}, contextEnded(ctx)
 	}
 	start := a.now()
-	c, w, err := a.admitOrQueue(name, start)
+	c, w, err := a.admitOrQueue(ctx, name, start)
 	if err != nil {
 		return Permit{}, err
 	}
@@ -199,18 +207,18 @@ func (a *Adaptive) acquire(ctx context.Context, name string) (Permit, error) {
 		if err := a.wait(ctx, w); err != nil {
 			return Permit{}, err
 		}
-		start = w.start
+		return Permit{owner: a.overload.follow(ctx, w, c), classify: a.config.Classify, start: w.start}, nil
 	}
 	return Permit{owner: c, classify: a.config.Classify, start: start}, nil
 }
 
 // release implements permitOwner.
-func (c *caller) release(start int64, o Outcome, _ error) {
+func (c *caller) release(start int64, o Outcome, err error) {
 	a := c.adaptive
 	now := a.now()
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.recordCall(now, start, o)
+	a.recordCall(now, start, o, err == errClientGone)
 	a.releaseSlot(c, now)
 }
 
@@ -232,23 +240,30 @@ func (c *caller) heldUntilBodyEnds() bool { return true }
 // recordCall adds a call that has ended to the window. If the window is complete, it
 // computes the new limit. The next window begins when most calls that ran under the old
 // limit have ended. The caller holds mu.
-func (a *Adaptive) recordCall(now, start int64, o Outcome) {
+func (a *Adaptive) recordCall(now, start int64, o Outcome, clientGone bool) {
 	a.maxInUse = max(a.maxInUse, a.inUse)
+	latency := time.Duration(now - start)
+	if o == Success && !clientGone {
+		a.hangUps.recordAnswer(latency)
+	}
 	if now >= a.windowStart {
-		latency := time.Duration(now - start)
 		switch o {
 		case Success:
 			a.successes++
 			a.latencySum += latency
+			if clientGone {
+				a.hangUps.recordHangUp(latency)
+			}
 		case Failure:
 			a.overloads++
 		case Canceled:
 			// A cancelled call would have taken longer. It counts only if it took more than half the
-			// mean latency. It is recorded with at least the mean, so that it does not make the
-			// service look fast.
-			if mean := a.stats.Latency; mean > 0 && latency > mean/2 {
+			// mean latency, or more than MaxLatency. It is recorded with at least the mean, so that it
+			// does not make the service look fast.
+			if mean := a.stats.Latency; mean > 0 && latency > mean/2 || a.controller.exceedsMaxLatency(latency) {
 				a.successes++
 				a.latencySum += max(latency, mean)
+				a.hangUps.recordHangUp(latency)
 			}
 		}
 	}
@@ -258,6 +273,7 @@ func (a *Adaptive) recordCall(now, start int64, o Outcome) {
 	s := sample{
 		now: time.Duration(now), latency: a.latencySum / time.Duration(max(1, a.successes)),
 		successes: a.successes, overloads: a.overloads, maxInUse: a.maxInUse,
+		lateAnswers: a.hangUps.endWindow(a.successes),
 	}
 	a.limit = min(max(a.controller.nextLimit(a.limit, s), float64(a.config.Min)), float64(a.config.Max))
 	a.stats.Overloads += uint64(a.overloads)

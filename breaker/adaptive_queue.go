@@ -5,6 +5,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/parley-go/parley/internal/overload"
 )
 
 // This file shares the limit of an Adaptive between its callers. A free slot goes to
@@ -20,7 +22,7 @@ import (
 
 // admitOrQueue lets a call in, or returns the waiter that it has put into the queue of
 // the caller.
-func (a *Adaptive) admitOrQueue(name string, now int64) (*caller, *waiter, error) {
+func (a *Adaptive) admitOrQueue(ctx context.Context, name string, now int64) (*caller, *waiter, error) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	c := a.callerNamed(name)
@@ -40,9 +42,10 @@ func (a *Adaptive) admitOrQueue(name string, now int64) (*caller, *waiter, error
 	maxWait := a.config.WaitFor
 	if now-c.waitingSince >= int64(a.config.WaitFor) {
 		maxWait = a.config.WaitTarget
+		a.drainingUntil = now + 2*int64(a.config.WaitFor)
 	}
 	a.sequence++
-	w := &waiter{arrival: a.sequence, answer: make(chan error, 1), caller: c, maxWait: maxWait}
+	w := &waiter{arrival: a.sequence, answer: make(chan error, 1), caller: c, maxWait: maxWait, queuedAt: now, timeout: overload.TimeLeft(ctx)}
 	c.queue.push(w)
 	a.waiting++
 	a.stats.Waited++
@@ -75,6 +78,7 @@ func (a *Adaptive) wait(ctx context.Context, w *waiter) error {
 		a.releaseSlot(w.caller, a.now())
 	}
 	a.stats.GaveUp++
+	a.overload.recordGaveUp(w)
 	return contextEnded(ctx)
 }
 
@@ -93,11 +97,33 @@ func (a *Adaptive) releaseSlot(c *caller, now int64) {
 	a.forgetIfIdle(c)
 	for a.inUse < int(a.limit) && a.waiting > 0 {
 		w := a.nextCaller().queue.first
+		if a.isRefused(w, now) {
+			a.shed(w)
+			continue
+		}
 		a.takeSlot(w.caller) // before removeWaiter, which forgets callers without calls
 		w.start = now
 		a.removeWaiter(w)
 		w.answer <- nil
 	}
+}
+
+// isRefused applies the rule for a lasting overload to a waiter whose turn has come.
+func (a *Adaptive) isRefused(w *waiter, now int64) bool {
+	if a.overload.isIdle(now) {
+		return false
+	}
+	if now >= a.drainingUntil {
+		a.overload.recordWait(now, a.oldestWaiter())
+	}
+	return a.overload.refuses(now, w)
+}
+
+func (a *Adaptive) oldestWaiter() *waiter {
+	oldest := slices.MinFunc(a.withWaiters, func(x, y *caller) int {
+		return cmp.Compare(x.queue.first.arrival, y.queue.first.arrival)
+	})
+	return oldest.queue.first
 }
 
 // nextCaller returns the waiting caller that gets the next slot.
@@ -127,11 +153,14 @@ func (a *Adaptive) shedFor(c *caller) bool {
 	if longest == nil {
 		return false
 	}
-	w := longest.queue.last
+	a.shed(longest.queue.last)
+	return true
+}
+
+func (a *Adaptive) shed(w *waiter) {
 	a.removeWaiter(w)
 	a.stats.Shed++
 	w.answer <- ErrShed
-	return true
 }
 
 // removeWaiter takes w out of its queue. It returns false if w has been answered.

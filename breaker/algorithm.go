@@ -21,7 +21,11 @@ func parseAlgorithm(text string) (Algorithm, error) {
 	switch name, settings := configtext.Split(text); {
 	case configtext.Equal(name, "gradient"):
 		var g Gradient
-		err := configtext.Apply(settings, configtext.Number("tolerance", &g.Tolerance), configtext.Duration("remeasure", &g.Remeasure))
+		err := configtext.Apply(settings,
+			configtext.Number("tolerance", &g.Tolerance),
+			configtext.Duration("remeasure", &g.Remeasure),
+			configtext.Duration("maxlatency", &g.MaxLatency),
+		)
 		return g, err
 	case configtext.Equal(name, "aimd"):
 		var a AIMD
@@ -37,6 +41,8 @@ type controller interface {
 	// nextLimit returns the limit after a window of calls. The caller applies Min and
 	// Max, and passes the result to the next call.
 	nextLimit(limit float64, s sample) float64
+	// exceedsMaxLatency reports whether Gradient.MaxLatency is set, and latency is above it.
+	exceedsMaxLatency(latency time.Duration) bool
 }
 
 // A sample describes the calls of one window.
@@ -46,12 +52,18 @@ type sample struct {
 	successes int           // calls that began in the window and succeeded
 	overloads int           // calls that began in the window and failed
 	maxInUse  int           // the most calls that ran at the same time
+
+	// lateAnswers is the time that answers take if most callers hang up after about that time, or 0.
+	lateAnswers time.Duration
 }
 
 // overloadRate returns the share of the calls that failed.
 func (s sample) overloadRate() float64 {
 	return float64(s.overloads) / float64(max(1, s.successes+s.overloads))
 }
+
+// isIdle reports whether less than half of the limit was in use.
+func (s sample) isIdle(limit float64) bool { return float64(s.maxInUse) < limit/2 }
 
 // Gradient finds the limit above which calls begin to queue inside the service. It compares
 // the mean latency with a baseline: the latency of the service when it has room. While
@@ -65,6 +77,9 @@ func (s sample) overloadRate() float64 {
 // calls faster, the service itself has become slower. The current latency then becomes the
 // baseline.
 //
+// Gradient also measures again if answers have become slower, and most callers cancel their calls
+// after about the time that an answer takes. That is how an HTTP server sees timeouts.
+//
 // The algorithm follows Netflix's concurrency-limits and Envoy's adaptive concurrency
 // filter. The measurement follows BBR (ACM Queue 14(5), 2016).
 type Gradient struct {
@@ -74,6 +89,15 @@ type Gradient struct {
 	Tolerance float64
 	// Remeasure is how long the baseline is valid, from 1 s to 1 h. Default 30 s.
 	Remeasure time.Duration
+	// MaxLatency is a mean latency above which the limit shrinks, whatever the baseline is. It is
+	// at least 1 ms. The default of 0 means that there is none.
+	//
+	// Set it if several guards share one bottleneck, such as a Raft group or a database. Otherwise
+	// each takes the queue of the others for the baseline, and the latency keeps rising. Choose at
+	// least twice the time of a call without load, and at most half of the callers' timeout. If calls
+	// take longer than MaxLatency even without load, the limit falls to Min. So keep streams and long
+	// polls out of such a guard.
+	MaxLatency time.Duration
 }
 
 func (g Gradient) withDefaults(check *validate.Checker) Algorithm {
@@ -81,6 +105,7 @@ func (g Gradient) withDefaults(check *validate.Checker) Algorithm {
 	check.Field(g.Tolerance >= 1 && g.Tolerance <= 10, "Algorithm.Tolerance", g.Tolerance, "from 1 to 10")
 	g.Remeasure = cmp.Or(g.Remeasure, 30*time.Second)
 	check.Field(g.Remeasure >= time.Second && g.Remeasure <= time.Hour, "Algorithm.Remeasure", g.Remeasure, "from 1s to 1h")
+	check.Field(g.MaxLatency == 0 || g.MaxLatency >= time.Millisecond, "Algorithm.MaxLatency", g.MaxLatency, "at least 1ms, or 0 for none")
 	return g
 }
 
@@ -110,9 +135,25 @@ const (
 	// If calls queue in the service, halving the limit lowers the latency to latencyDrop times
 	// its earlier value, or less.
 	latencyDrop = 0.75
+	// Answers that take more than slowAnswers times the baseline can be why callers hang up.
+	slowAnswers = 1.2
 )
 
 func (g *gradient) nextLimit(limit float64, s sample) float64 {
+	next := g.followBaseline(limit, s)
+	if !g.exceedsMaxLatency(s.latency) || s.isIdle(limit) {
+		return next
+	}
+	g.slowGrowth = true
+	return min(next, limit*max(0.5, float64(g.config.MaxLatency)/float64(s.latency)))
+}
+
+func (g *gradient) exceedsMaxLatency(latency time.Duration) bool {
+	return g.config.MaxLatency > 0 && latency > g.config.MaxLatency
+}
+
+// followBaseline is nextLimit without MaxLatency.
+func (g *gradient) followBaseline(limit float64, s sample) float64 {
 	overloadCut := 1 - s.overloadRate()/2
 	if s.overloads > 0 {
 		g.slowGrowth = true
@@ -121,8 +162,12 @@ func (g *gradient) nextLimit(limit float64, s sample) float64 {
 		return limit * overloadCut
 	}
 	latency := float64(s.latency)
-	idle := float64(s.maxInUse) < limit/2
+	idle := s.isIdle(limit)
 	valid := g.baseline > 0 && s.now-g.measuredAt < g.config.Remeasure
+	if !idle && g.hangUpsHideQueue(limit, s) {
+		g.slowGrowth = true
+		return g.beginMeasuring(limit, latency)
+	}
 	if g.limitBeforeShrink > 0 && g.noQueue(limit, latency) {
 		restored := min(g.limitBeforeShrink, 2*g.lastLimit)
 		g.setBaseline(latency, s.now)
@@ -137,8 +182,7 @@ func (g *gradient) nextLimit(limit float64, s sample) float64 {
 	case idle && (!valid || g.baselineUnverified): // without load there is no queue
 		g.setBaseline(latency, s.now)
 	case !valid || g.baselineUnverified && g.baselineHadQueue(limit, latency, s):
-		g.measuring, g.limitBeforeShrink, g.lastLimit, g.lastLatency = true, limit, limit, latency
-		return limit / 2
+		return g.beginMeasuring(limit, latency)
 	default:
 		g.lowerBaseline(latency, s.successes)
 	}
@@ -161,6 +205,19 @@ func (g *gradient) nextLimit(limit float64, s sample) float64 {
 		return g.uncappedLimit
 	}
 	return limit*latencyCut*overloadCut + math.Sqrt(limit)
+}
+
+// beginMeasuring begins to measure the baseline, and returns the first limit for that.
+func (g *gradient) beginMeasuring(limit, latency float64) float64 {
+	g.measuring, g.limitBeforeShrink, g.lastLimit, g.lastLatency = true, limit, limit, latency
+	return limit / 2
+}
+
+// hangUpsHideQueue reports whether the latency is only the timeout of the callers. It then stays the
+// same when the limit is halved, however long the queue in the service is.
+func (g *gradient) hangUpsHideQueue(limit float64, s sample) bool {
+	atMin := g.measuring && limit >= g.lastLimit
+	return g.baseline > 0 && float64(s.lateAnswers) > slowAnswers*g.baseline && !atMin
 }
 
 func (g *gradient) setBaseline(latency float64, now time.Duration) {
@@ -203,7 +260,7 @@ func (g *gradient) lowerBaseline(latency float64, calls int) {
 // does not react before the latency exceeds that.
 type AIMD struct {
 	// Timeout is the mean latency above which the service counts as overloaded, at
-	// least 1 ms. Default 1 s.
+	// least 1 ms. Keep it below half of the callers' timeout. Default 1 s.
 	Timeout time.Duration
 	// Backoff multiplies the limit after a window in which the mean latency was above
 	// Timeout or a call failed, from 0.1 to 0.99. Default 0.9.
@@ -220,11 +277,13 @@ func (a AIMD) withDefaults(check *validate.Checker) Algorithm {
 
 func (a AIMD) newController() controller { return a }
 
+func (a AIMD) exceedsMaxLatency(time.Duration) bool { return false }
+
 func (a AIMD) nextLimit(limit float64, s sample) float64 {
 	switch {
 	case s.overloads > 0 || s.latency > a.Timeout:
 		return limit * a.Backoff
-	case float64(s.maxInUse) < limit/2: // the limit is not what holds the calls back
+	case s.isIdle(limit): // the limit is not what holds the calls back
 		return limit
 	}
 	return limit + 1

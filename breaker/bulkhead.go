@@ -5,8 +5,10 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"time"
 
 	"github.com/parley-go/parley/internal/callerror"
+	"github.com/parley-go/parley/internal/overload"
 	"github.com/parley-go/parley/internal/validate"
 )
 
@@ -17,7 +19,8 @@ type BulkheadConfig struct {
 	Concurrent int
 	// Waiting is how many more calls may wait, from 1 to 2^20, whatever their weight. A
 	// long queue does not serve more calls. It serves them later, when their callers
-	// may have given up. Default 64.
+	// may have given up. If their contexts have no deadline, as in Middleware, the time of
+	// Waiting/Concurrent + 2 calls must fit into their timeout. Default 64.
 	Waiting int
 	// DisableWaiting rejects every call that cannot run at once.
 	DisableWaiting bool
@@ -52,7 +55,9 @@ type Class struct {
 //
 // Calls above the limit wait in the order of their arrival, until their context ends.
 // If the queue is full, a new call replaces the newest waiting call of a lower
-// priority, which gets ErrShed. If there is none, the new call gets ErrFull.
+// priority, which gets ErrShed. If there is none, the new call gets ErrFull. During a
+// lasting overload, a call of any priority gets ErrShed if it has waited for more than half
+// of its time. See Overload in the package comment.
 //
 // A call with a large weight waits at the head of the queue until there is room for all
 // of it. Later calls wait behind it, even if there would be room for them.
@@ -69,6 +74,8 @@ type Bulkhead struct {
 	waiting    int           // in all queues
 	arrivals   uint64        // orders the waiters of all queues
 	stats      BulkheadStats // only the totals
+
+	overload overloadWatch
 }
 
 // NewBulkhead returns a Bulkhead. If a field of config is invalid, it returns an error
@@ -86,7 +93,7 @@ func NewBulkhead(config BulkheadConfig) (*Bulkhead, error) {
 	if err := check.Err(); err != nil {
 		return nil, err
 	}
-	b := &Bulkhead{limit: c.Concurrent, maxWaiting: c.Waiting}
+	b := &Bulkhead{limit: c.Concurrent, maxWaiting: c.Waiting, overload: overloadWatch{start: time.Now()}}
 	b.defaultClass = class{b, Class{Weight: 1}}
 	return b, nil
 }
@@ -123,13 +130,14 @@ func (c *class) Acquire(ctx context.Context) (Permit, error) {
 	}
 	b.mu.Unlock()
 	if !admitted {
-		w, err := b.addWaiter(c)
+		w, err := b.addWaiter(c, overload.TimeLeft(ctx))
 		if err == nil {
 			err = b.wait(ctx, w)
 		}
 		if err != nil {
 			return Permit{}, err
 		}
+		return Permit{owner: b.overload.follow(ctx, w, c)}, nil
 	}
 	return Permit{owner: c}, nil
 }
@@ -151,7 +159,7 @@ func (c *class) classifyError(callerror.Reason, error) Outcome { return Ignored 
 func (c *class) heldUntilBodyEnds() bool { return true }
 
 // addWaiter puts a call into the queue.
-func (b *Bulkhead) addWaiter(c *class) (*waiter, error) {
+func (b *Bulkhead) addWaiter(c *class, timeout time.Duration) (*waiter, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch {
@@ -163,7 +171,7 @@ func (b *Bulkhead) addWaiter(c *class) (*waiter, error) {
 		return nil, ErrFull
 	}
 	b.arrivals++
-	w := &waiter{weight: c.Weight, arrival: b.arrivals, answer: make(chan error, 1)}
+	w := &waiter{weight: c.Weight, arrival: b.arrivals, answer: make(chan error, 1), queuedAt: b.overload.now(), timeout: timeout}
 	b.queues[c.Priority.index()].push(w)
 	b.waiting++
 	b.stats.Waited++
@@ -187,6 +195,7 @@ func (b *Bulkhead) wait(ctx context.Context, w *waiter) error {
 		b.inUse -= w.weight
 	}
 	b.stats.GaveUp++
+	b.overload.recordGaveUp(w)
 	b.admitWaiters() // there may be room for the calls behind w
 	return contextEnded(ctx)
 }
@@ -205,13 +214,17 @@ func (b *Bulkhead) removeWaiter(w *waiter) bool {
 func (b *Bulkhead) shedBelow(p Priority) bool {
 	for i := range p.index() {
 		if w := b.queues[i].last; w != nil {
-			b.removeWaiter(w)
-			b.stats.Shed++
-			w.answer <- ErrShed
+			b.shed(w)
 			return true
 		}
 	}
 	return false
+}
+
+func (b *Bulkhead) shed(w *waiter) {
+	b.removeWaiter(w)
+	b.stats.Shed++
+	w.answer <- ErrShed
 }
 
 // oldestWaiter returns the waiter that arrived first, or nil.
@@ -232,6 +245,13 @@ func (b *Bulkhead) admitWaiters() {
 		if w.weight > b.limit-b.inUse {
 			return
 		}
+		now := b.overload.now()
+		b.overload.recordWait(now, w)
+		if b.overload.refuses(now, w) {
+			b.shed(w)
+			continue
+		}
+		w.start = now
 		b.inUse += w.weight
 		b.removeWaiter(w)
 		w.answer <- nil

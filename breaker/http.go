@@ -163,7 +163,11 @@ func serve(w http.ResponseWriter, r *http.Request, next http.Handler, p Permit) 
 		case status >= 500 && clientGone():
 			p.Report(Canceled)
 		default:
-			p.release(p.classifyResponse(r.Context(), status, status))
+			outcome, err := p.classifyResponse(r.Context(), status, status)
+			if outcome == Success && !p.endsWithAnswer() && !recorder.IsStream() && clientGone() {
+				err = errClientGone
+			}
+			p.release(outcome, err)
 		}
 	}
 	if p.endsWithAnswer() {

@@ -1,6 +1,10 @@
 package breaker
 
-import "time"
+import (
+	"time"
+
+	"github.com/parley-go/parley/internal/overload"
+)
 
 // A waiter is a call that waits for a Bulkhead or an Adaptive. It gets one answer: nil
 // if the call may run, or the error that rejects it.
@@ -8,14 +12,22 @@ type waiter struct {
 	arrival uint64     // grows with each waiter of the same guard
 	answer  chan error // has room for the answer, so that sending it never blocks
 
+	queuedAt int64         // when the call arrived, on the clock of the guard
+	timeout  time.Duration // the time that it had left then; 0 without a deadline
+	start    int64         // when the call was let in; valid after the answer
+
 	weight int // for a Bulkhead
 
-	caller  *caller       // for an Adaptive, like the fields below
+	caller  *caller       // for an Adaptive, like the field below
 	maxWait time.Duration // how long the call may wait
-	start   int64         // when the call was let in; valid after the answer
 
 	queue      *queue // nil after remove
 	prev, next *waiter
+}
+
+// callAt describes the waiter for the rule of a lasting overload.
+func (w *waiter) callAt(now int64) overload.Call {
+	return overload.Call{Timeout: w.timeout, Wait: time.Duration(now - w.queuedAt)}
 }
 
 // A queue is a linked list of waiters in the order of their arrival, from which any

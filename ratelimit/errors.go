@@ -27,14 +27,15 @@ var (
 )
 
 // A LimitedError means that an event may happen later, but that the caller cannot wait that
-// long. Either the wait would exceed the deadline of its context, or it would exceed the
-// maximum delay of [Limiter.ReserveN]. In the first case the error also matches
-// context.DeadlineExceeded.
+// long. The wait would exceed the deadline of its context, or half of its time during a
+// lasting overload, or the maximum delay of [Limiter.ReserveN]. In the first two cases the error
+// also matches context.DeadlineExceeded.
 //
 // Package retry makes its next attempt after the time that RetryAfter returns.
 type LimitedError struct {
-	wait     time.Duration
-	deadline bool // the deadline was too early
+	wait       time.Duration
+	deadline   bool // the deadline was too early
+	overloaded bool // the rule for a lasting overload has refused the wait
 }
 
 // RetryAfter returns how long the caller would have had to wait.
@@ -45,6 +46,9 @@ func (e *LimitedError) Rejected() bool { return true }
 
 // Error returns the length of the wait, and whether it would exceed the deadline.
 func (e *LimitedError) Error() string {
+	if e.overloaded {
+		return fmt.Sprintf("ratelimit: limited: overloaded, and a wait of %v would take more than half of the time until the deadline", e.wait)
+	}
 	if e.deadline {
 		return fmt.Sprintf("ratelimit: limited: a wait of %v would exceed the deadline", e.wait)
 	}

@@ -57,6 +57,7 @@ func (s *shard[K]) addLimiter(now int64, key K, g gcra) *keyLimiter {
 	delete(s.tats, key)
 	b := &bucket{gcra: g, origin: now, tat: s.gcra.convert(tat, tick, &g, 0)}
 	l := &keyLimiter{Limiter: Limiter{clock: s.clock, latest: now, bucket: b}}
+	l.waiters.overload = s.overloads.take(key)
 	s.limiters[key] = l
 	return l
 }
@@ -69,6 +70,7 @@ func (s *shard[K]) removeUnusedLimiter(now int64, key K) {
 		return
 	}
 	delete(s.limiters, key)
+	s.overloads.keep(now, key, l.waiters.overload)
 	b, tick := l.bucket, s.tickAt(now)
 	tat := b.convert(b.tat, b.tickAt(now), &s.gcra, tick)
 	if tat <= tick {
@@ -120,7 +122,8 @@ func (k *Keyed[K]) takeOrAddWaiter(ctx context.Context, key K, n int) (*keyLimit
 			return nil, ErrOverBurst
 		}
 		wait := s.gcra.wait(&a)
-		if err := checkWait(ctx, s.gcra.duration(wait), wait); err != nil {
+		err := checkWait(ctx, s.gcra.duration(wait), wait)
+		if err != nil && s.overloads[key] == nil { // otherwise the Limiter has to count the refusal
 			return nil, err
 		}
 		l = s.addLimiter(now, key, s.gcra)

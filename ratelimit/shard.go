@@ -27,6 +27,7 @@ type shard[K comparable] struct {
 	tats            map[K]int64
 	evictedTATs     []int64
 	limiters        map[K]*keyLimiter
+	overloads       keptOverloads[K]
 	nextSweep       int // the number of keys at which makeRoom looks for full buckets again
 
 	evicted, evictedEarly uint64

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync/atomic"
 	"time"
+
+	"github.com/parley-go/parley/internal/overload"
 )
 
 // errAttemptTimeout is the cause of the context of an attempt that exceeded
@@ -19,6 +21,8 @@ type attemptContext struct {
 	own         context.Context
 	cancelCause context.CancelCauseFunc
 	timer       *time.Timer               // nil without a timeout
+	end         time.Time                 // when timer fires
+	stopped     atomic.Bool               // stopTimeout was called
 	deadline    atomic.Pointer[time.Time] // nil if Deadline does not report the timeout
 	state       atomic.Int32
 }
@@ -36,6 +40,7 @@ func newAttemptContext(parent context.Context, timeout time.Duration) *attemptCo
 	c := &attemptContext{parent: parent}
 	c.own, c.cancelCause = context.WithCancelCause(parent)
 	if timeout > 0 {
+		c.end = time.Now().Add(timeout)
 		c.timer = time.AfterFunc(timeout, func() { c.cancelCause(errAttemptTimeout) })
 	}
 	return c
@@ -47,6 +52,7 @@ func (c *attemptContext) reportDeadline(deadline time.Time) { c.deadline.Store(&
 // stopTimeout stops the timeout. Like Timer.Stop, it returns false if it is too late.
 func (c *attemptContext) stopTimeout() bool {
 	c.deadline.Store(nil)
+	c.stopped.Store(true)
 	return c.timer == nil || c.timer.Stop()
 }
 
@@ -89,6 +95,11 @@ func (c *attemptContext) Deadline() (time.Time, bool) {
 	return deadline, ok
 }
 
+// TimeLeft implements overload.Attempt.
+func (c *attemptContext) TimeLeft() time.Duration {
+	return overload.Shorten(overload.TimeLeft(c.parent), c.end)
+}
+
 // Err implements context.Context.
 func (c *attemptContext) Err() error {
 	switch err := c.own.Err(); {
@@ -104,6 +115,9 @@ func (c *attemptContext) Err() error {
 // Value asks the parent if there is a timeout. Otherwise package context would attach derived
 // contexts to own, and they would report Canceled after the timeout.
 func (c *attemptContext) Value(key any) any {
+	if key == (overload.AttemptKey{}) && c.timer != nil && !c.stopped.Load() {
+		return c
+	}
 	if c.timer != nil || c.state.Load() == forwarded {
 		return c.parent.Value(key)
 	}

@@ -51,8 +51,9 @@ type StatusWriter struct {
 	// handler flushes, takes over the connection, or writes more than a server buffers.
 	OnStream func()
 
-	status  int
-	written int
+	status   int
+	written  int
+	isStream bool
 }
 
 // bufferedBytes is how much of a response the servers of net/http buffer.
@@ -69,6 +70,9 @@ func (w *StatusWriter) Status() int {
 	}
 	return w.status
 }
+
+// IsStream reports whether the client has got its answer while the handler was running.
+func (w *StatusWriter) IsStream() bool { return w.isStream }
 
 // WriteHeader implements http.ResponseWriter. Of several statuses, the first that is
 // not informational counts.
@@ -126,6 +130,7 @@ func (w *StatusWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 
 func (w *StatusWriter) beginStream() {
 	w.status = w.Status()
+	w.isStream = true
 	if onStream := w.OnStream; onStream != nil {
 		w.OnStream = nil
 		onStream()
