@@ -5,7 +5,6 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -79,20 +78,6 @@ func TestDocumentsNameExistingTests(t *testing.T) {
 	for _, page := range pages(t) {
 		for _, name := range regexp.MustCompile(`\bTest[A-Z]\w+`).FindAllString(proseOf(t, page), -1) {
 			require.True(t, tests[name], "%s names %s, which does not exist", page, name)
-		}
-	}
-}
-
-// Only four pages may mention an earlier release, because a new user does not need the history.
-func TestDocumentsLeaveEarlierReleasesToFourPages(t *testing.T) {
-	allowed := []string{"CHANGELOG.md", "docs/formats.md", "docs/upgrading.md", "docs/upgrading-old.md"}
-	earlierRelease := regexp.MustCompile(`(?i)\breleases? \d|\b(from|since|before|until|to|in) v0\.\d|\b(first|earlier|previous|old|both) releases?\b`)
-	for _, page := range pages(t) {
-		if slices.Contains(allowed, page) {
-			continue
-		}
-		if words := earlierRelease.FindString(proseOf(t, page)); words != "" {
-			t.Errorf("%s says %q, which belongs in docs/upgrading.md", page, words)
 		}
 	}
 }

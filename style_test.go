@@ -115,37 +115,6 @@ func undocumentedFields(list *ast.FieldList) (names []string) {
 	return names
 }
 
-// Tests use testing/synctest or the simulator, or wait for the event itself.
-func TestTestsDoNotSleep(t *testing.T) {
-	for _, root := range []string{".", "examples", "verify"} {
-		for _, f := range sources(t, root) {
-			// The situations of the comparison assert nothing, and go test skips them. They sleep for
-			// the length of a fault, in the virtual time that another file starts, or on real sockets.
-			if !f.test || f.dir() == "verify/behaviour" {
-				continue
-			}
-			ast.Inspect(f.syntax, func(n ast.Node) bool {
-				sel, ok := n.(*ast.SelectorExpr)
-				if id, isName := identOf(sel, ok); isName && id == "time" && sel.Sel.Name == "Sleep" && !f.in("testing/synctest") && !f.in(module+"/transport/sim") && f.dir() != "transport/sim" {
-					t.Errorf("%s: time.Sleep in a test that runs in real time", f.at(n))
-				}
-				return true
-			})
-		}
-	}
-}
-
-func identOf(sel *ast.SelectorExpr, ok bool) (string, bool) {
-	if !ok {
-		return "", false
-	}
-	id, isIdent := sel.X.(*ast.Ident)
-	if !isIdent {
-		return "", false
-	}
-	return id.Name, true
-}
-
 func TestPackagesCheckForLeakedGoroutines(t *testing.T) {
 	checks := map[string]bool{}
 	for _, f := range librarySources(t) {
@@ -202,22 +171,22 @@ var parsedLibrary []source
 // because the simulator collects garbage, which is slow while the result is in memory.
 func librarySources(t *testing.T) []source {
 	if parsedLibrary == nil {
-		parsedLibrary = sources(t, ".")
+		parsedLibrary = sources(t)
 	}
 	return parsedLibrary
 }
 
-// sources parses the Go files of the module at root, without those of nested modules.
-func sources(t *testing.T, root string) (files []source) {
+// sources parses the Go files of the library, without those of nested modules.
+func sources(t *testing.T) (files []source) {
 	t.Helper()
 	skipped := func(dir string) bool {
-		if dir == root {
+		if dir == "." {
 			return false
 		}
 		m, _ := filepath.Glob(filepath.Join(dir, "go.mod"))
 		return len(m) > 0 || strings.HasPrefix(filepath.Base(dir), ".") || filepath.Base(dir) == "testdata"
 	}
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}

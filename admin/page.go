@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// constant: the three sources of the page.
+// The three sources of the page.
 var (
 	//go:embed page/page.html
 	pageHTML string

@@ -286,7 +286,7 @@ var (
 )
 
 // wireErrors are the errors that errors.Is finds on the other node too. Add new ones at the
-// end. constant: never written to
+// end.
 var wireErrors = []error{
 	errOther, ErrInvalid, ErrNotFound, ErrDeleted, ErrFull, ErrCorrupt, ErrNewerFormat,
 	transport.ErrUnreachable, context.DeadlineExceeded,

@@ -24,7 +24,7 @@ type MemoryStorage struct {
 	snapshot *memorySnapshot
 }
 
-var _ Storage = (*MemoryStorage)(nil) // constant: an assertion
+var _ Storage = (*MemoryStorage)(nil)
 
 // NewMemoryStorage returns an empty MemoryStorage.
 func NewMemoryStorage() *MemoryStorage { return new(MemoryStorage) }

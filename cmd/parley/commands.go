@@ -13,7 +13,7 @@ type command struct {
 	details string
 }
 
-// constant: all commands, in the order of the help.
+// commands lists all commands, in the order of the help.
 var commands = []command{
 	{
 		name: "status", flags: "wait", remote: true, run: (*app).status,

@@ -26,7 +26,7 @@ type store struct {
 	available bool // whether the store promises to answer on both sides
 }
 
-// constant: the stores that the program compares.
+// stores lists the stores that the program compares.
 var stores = []store{
 	{"raft", startRaft, false},
 	{"quorum.Store", startStore, false},

@@ -30,7 +30,7 @@ type cart []string
 
 const key = "cart"
 
-// constant: the nodes of every store.
+// names lists the nodes of every store.
 var names = []string{"a", "b", "c"}
 
 // A raftNode adds an item with a command, which all nodes apply in the same order.

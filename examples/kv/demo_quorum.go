@@ -18,7 +18,7 @@ import (
 // public domain.
 //
 //go:embed sonnets.txt
-var sonnets string // constant: the data of the demo
+var sonnets string
 
 // A line is one line of a sonnet. The first line of sonnet 18 has the key sonnet:18:1.
 type line struct{ key, text string }

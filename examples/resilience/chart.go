@@ -13,7 +13,7 @@ const (
 	chartHeight = 200
 )
 
-// colors has one for each run; constant: people with color blindness can tell them apart.
+// colors has one for each run. People with color blindness can tell them apart.
 var colors = [...]string{"#d55e00", "#e69f00", "#009e73", "#0072b2"}
 
 // drawCharts returns the timelines of the runs in SVG.

@@ -22,7 +22,7 @@ type phase struct {
 	rate       int // requests per second
 }
 
-// constant: the script.
+// The script.
 var (
 	outage        = phase{"server down", 10, 20, 300}
 	overload      = phase{"overload", 30, 50, 1500}

@@ -61,7 +61,7 @@ const (
 	warns = adminapi.Warning
 )
 
-// constant: all kinds, the causes before their consequences.
+// kinds lists all kinds, the causes before their consequences.
 var kinds = []kindInfo{
 	{kind: ClockSkew, severity: warns, once: true},
 	{kind: CertificateInvalid, severity: fails},

@@ -13,7 +13,7 @@ import (
 // another program that has its file open.
 type OS struct{}
 
-var _ FS = OS{} // constant: an assertion
+var _ FS = OS{}
 
 // CanRemoveWhileWriting reports whether a file that is open for writing can be removed.
 func CanRemoveWhileWriting(fsys FS) bool {

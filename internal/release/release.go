@@ -12,7 +12,7 @@ const (
 	unknown = "devel"
 )
 
-// version reads the build information once. constant: the program does not change
+// version reads the build information once.
 var version = sync.OnceValue(func() string {
 	info, ok := debug.ReadBuildInfo()
 	if !ok {

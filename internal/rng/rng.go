@@ -14,7 +14,7 @@ import (
 
 // simulated returns a number if the calling goroutine runs in a simulation.
 //
-// constant: SetSimulated sets it while the process initialises.
+// SetSimulated sets it while the process initialises.
 var simulated func() (number uint64, ok bool)
 
 // SetSimulated sets the source for goroutines that run in a simulation. For any other

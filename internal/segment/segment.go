@@ -53,7 +53,7 @@ const (
 	version    = 1
 )
 
-// castagnoli is the table of CRC-32C. constant: never written to
+// castagnoli is the table of CRC-32C.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Encode returns the encoded header and its CRC. kind has 8 bytes, and Info at most

@@ -153,7 +153,7 @@ func (w *Writer) writeBuffered() error {
 	return err
 }
 
-// zeros fills the end of records. constant: never written to
+// zeros fills the end of records.
 var zeros [RecordAlign]byte
 
 // Sync syncs all records.

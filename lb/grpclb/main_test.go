@@ -23,7 +23,7 @@ import (
 	"github.com/parley-go/parley/lb/grpclb"
 )
 
-// constant: policies can only be registered before the first connection.
+// policies is global, because a policy can only be registered before the first connection.
 var policies = map[string]*grpclb.Builder{}
 
 // balancerFailures counts the failures that the policy "counting" has seen.

@@ -129,7 +129,7 @@ func (o observer) scrapedKinds() map[diagnose.Kind]bool {
 	return kinds
 }
 
-var quiet = slog.New(slog.DiscardHandler) // constant: it has no state
+var quiet = slog.New(slog.DiscardHandler)
 
 func must[T any](value T, err error) T {
 	if err != nil {

@@ -58,7 +58,7 @@ func repeated(nodes int, state nodeState, length, period time.Duration) func(int
 	}
 }
 
-// constant: the histories of TestRulesOverAWindow.
+// histories lists the histories of TestRulesOverAWindow.
 var histories = []history{
 	{"three quick rolling restarts", rollingRestarts(15*time.Second, 15*time.Second), nil},
 	{"three slow rolling restarts", rollingRestarts(2*time.Minute, time.Minute), nil},

@@ -33,7 +33,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-var update = flag.Bool("update", false, "write testdata/metrics.txt and METRICS.md") // constant: set once
+var update = flag.Bool("update", false, "write testdata/metrics.txt and METRICS.md")
 
 // stats is a source whose Stats have a different number in each field.
 type stats[T any] struct{}

@@ -26,7 +26,7 @@ import (
 
 var errBroken = errors.New("broken")
 
-// constant: the faults of single parts.
+// partFaults lists the faults of single parts.
 var partFaults = []fault{
 	{"little space is left", []diagnose.Kind{diagnose.DiskLow}, func(w *sim.World) (observer, func()) {
 		disk := &smallDisk{Storage: raft.NewMemoryStorage()}

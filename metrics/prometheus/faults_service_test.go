@@ -21,7 +21,7 @@ import (
 
 const day = 24 * time.Hour
 
-// constant: the faults of a service with the voters a, b and c.
+// serviceFaults lists the faults of a service with the voters a, b and c.
 var serviceFaults = []fault{
 	{"certificates end soon", []diagnose.Kind{diagnose.CertificateExpiring}, inService(func(s *service) (string, func()) {
 		s.setClocks(350 * day)

@@ -45,7 +45,7 @@ func budgetOf(opts []kgo.Opt) (int, error) {
 	return int(min(bytes, math.MaxInt/2)), nil
 }
 
-// refusedOptions has the reason for each option that Consume cannot work with. constant: a table.
+// refusedOptions has the reason for each option that Consume cannot work with.
 var refusedOptions = []struct {
 	names  []string
 	reason string

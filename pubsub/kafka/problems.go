@@ -16,7 +16,7 @@ type subject struct {
 	id   int32 // of a broker or a partition
 }
 
-// The subjects of which a member has one. constant: never assigned.
+// The subjects of which a member has one.
 var (
 	topicsProblem    = subject{rank: 1}
 	groupProblem     = subject{rank: 2}

@@ -65,7 +65,7 @@ func (m *member) accepts(format byte) bool {
 	return m.state.format >= format
 }
 
-// obstacleWarnings say what waits for a format. It is constant: nothing changes it.
+// obstacleWarnings say what waits for a format.
 var obstacleWarnings = [formatVersion + 1]string{
 	format2: "the first job waits until all nodes of the group run, upgraded",
 	format3: "a job whose finished slot is in the future waits until all nodes of the group run, upgraded",

@@ -37,7 +37,7 @@ const (
 	maxInfoSize = 1 << 20
 )
 
-// castagnoli is the table of CRC-32C. constant: never written to
+// castagnoli is the table of CRC-32C.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 func appendInfo(b []byte, info raft.SnapshotInfo) ([]byte, error) {

@@ -69,7 +69,7 @@ type Store struct {
 var _ ratelimit.Store = (*Store)(nil)
 
 //go:embed take.lua
-var source string // constant: the script
+var source string
 
 // maxExact is the largest number in the script. Lua calculates exactly up to 2^53.
 const maxExact = 1 << 52

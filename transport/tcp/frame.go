@@ -66,7 +66,7 @@ const (
 
 var (
 	errFrame   = errors.New("malformed frame")
-	castagnoli = crc32.MakeTable(crc32.Castagnoli) // constant: a table
+	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 )
 
 // A header has the fields of a frame except for its name and body.

@@ -42,7 +42,7 @@ type warning struct {
 	cause  uint64 // a hash, because a stranger can choose parts of the text
 }
 
-// warningSeed is constant: it is drawn once for each process.
+// warningSeed is drawn once for each process.
 var warningSeed = maphash.MakeSeed()
 
 // level returns Warn for a new failure, and Debug for a repetition. It ignores the digits of the

@@ -30,7 +30,6 @@ type picture struct {
 	draw func(w *sim.World) string
 }
 
-// constant: all pictures.
 var pictures = []picture{
 	{"cap.svg", drawCAP},
 	{"ring.svg", drawRing},

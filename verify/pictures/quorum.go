@@ -15,7 +15,7 @@ import (
 
 const key = "color"
 
-// constant: the owners of the key.
+// owners lists the owners of the key.
 var owners = []string{"a", "b", "c"}
 
 // A quorumNode is a *quorum.Store or a *quorum.Siblings.

@@ -15,7 +15,7 @@ const (
 	ringY      = 222
 )
 
-// constant: the nodes and keys of the picture. Their hashes are far enough apart for labels.
+// The nodes and keys of the picture. Their hashes are far enough apart for labels.
 var (
 	nodeColors = map[string]color{"db1": blue, "db2": purple, "db3": green, "db4": orange}
 	ringKeys   = []string{"ben", "cleo", "finn", "ida", "mia", "ola", "ron", "sam", "ted", "wes"}

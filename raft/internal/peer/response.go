@@ -13,7 +13,7 @@ import (
 // Errors are the errors that a response can contain, so that errors.Is works on the
 // receiving node. The response has their positions, so the order must not change.
 // ErrClosed, ErrFailed and ErrRemoved are missing, because they say something about the
-// node that has answered, not about the node of the caller. constant: a table
+// node that has answered, not about the node of the caller.
 var Errors = [...]error{
 	ErrDropped, ErrUncertain, ErrOverloaded, ErrTooLarge,
 	core.ErrNotLeader, core.ErrBusy, core.ErrMembership, ErrSessionExpired, ErrResultDropped, core.ErrNotReady,
