@@ -1,4 +1,4 @@
-# Other systems and processors, for .ci/run.
+# Other systems, processors and versions of Go, for .ci/run.
 #
 # Wine has the names, share modes and error numbers of Windows, but the file system and the TCP of Linux.
 # qemu calculates as arm64 does, but has the memory order of its host.
@@ -40,6 +40,18 @@ step_arm64() {
 		if grep -qsE "^func Test\w*($tests)" "$folder"/*_test.go; then echo "$folder"; fi
 	done)
 	GOARCH=arm64 go test -count=1 -exec qemu-aarch64 -run "$tests" $packages
+}
+
+newest_go=go1.27.3 # the go command downloads it
+
+step_newest-go() { GOTOOLCHAIN=$newest_go step_test; }
+
+step_newest-go-all() {
+	local race=() # .ci/race.sh cannot repair the race detector of a downloaded toolchain
+	GOTOOLCHAIN=$newest_go step_adapters
+	GOTOOLCHAIN=$newest_go go -C pubsub/jetstream test -count=1 -parallel 8 -short ./...
+	GOTOOLCHAIN=$newest_go step_examples
+	read_data_with $newest_go
 }
 
 wine=/usr/lib/wine/wine64

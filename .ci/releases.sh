@@ -60,11 +60,14 @@ step_golden() {
 }
 
 # verify/storeddata is built with each release to write data, and with the checkout to read it.
-step_data() {
+step_data() { read_data_with "$(go env GOTOOLCHAIN)"; }
+
+# read_data_with TOOLCHAIN builds only the checkout with that toolchain, as after an upgrade of Go.
+read_data_with() {
 	has_history || return 0
 	local release kind count
-	go -C examples build -o "$work/checkout/kv" ./kv
-	go -C verify build -o "$work/checkout/" ./storeddata
+	GOTOOLCHAIN=$1 go -C examples build -o "$work/checkout/kv" ./kv
+	GOTOOLCHAIN=$1 go -C verify build -o "$work/checkout/" ./storeddata
 	for release in $releases; do
 		build_kv "$release"
 		rm -rf "$tree/examples/storeddata"

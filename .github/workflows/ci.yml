@@ -40,6 +40,7 @@ jobs:
       matrix:
         include:
           - { name: oldest Go, go: "1.25", os: ubuntu-latest } # the examples need 1.26
+          - { name: newest Go, go: stable, os: ubuntu-latest }
           - { name: Windows, go: "1.26", os: windows-latest }
           - { name: macOS, go: "1.26", os: macos-latest }
     runs-on: ${{ matrix.os }}
@@ -54,6 +55,10 @@ jobs:
 
   search:
     if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    strategy:
+      fail-fast: false
+      matrix:
+        step: [behaviour, platforms-all, mutants, seeds, long, peers]
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
@@ -62,4 +67,4 @@ jobs:
       - uses: actions/setup-go@v6
         with:
           go-version: "1.26"
-      - run: .ci/run search peers
+      - run: .ci/run ${{ matrix.step }}

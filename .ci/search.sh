@@ -1,0 +1,57 @@
+# The steps of .ci/run that take hours. The GitHub workflow runs each of them as a job of its own.
+
+step_search() {
+	local name
+	for name in behaviour platforms-all mutants seeds long; do run_step $name; done
+}
+
+# The race detector, other systems and processors, and the newest Go, beyond the default steps.
+step_platforms-all() {
+	need gcc gcc libc6-dev
+	go test "${race[@]}" -count=1 -timeout 1h ./...
+	test_with_32_bits ./...
+	GOOS=windows go -C examples build work
+	GOOS=darwin GOARCH=arm64 go -C examples build work
+	step_windows-all
+	step_arm64
+	step_newest-go-all
+}
+
+# The tests have to find planted bugs, and have to pass correct services.
+step_mutants() {
+	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./gossip ./quorum ./pbft/internal/core -run '^TestMutants$' -mutants
+	with_more_memory go test -count=1 -timeout 1h ./server/servertest -skip '^TestCorrectServicesPass$' -mutants
+	SIM_SEEDS=200 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestCorrectServicesPass$' -mutants
+}
+
+# The simulations, with many seeds.
+step_seeds() {
+	SIM_SEEDS=10000 with_more_memory go test -count=1 -timeout 1h ./raft/core -run Simulation
+	SIM_SEEDS=${SIM_SEEDS:-500} go test -count=1 -timeout 5h ./...
+	SIM_SEED=501 SIM_SEEDS=1500 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestServiceKeepsTheRules$'
+	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./service -run '^TestStockSurvivesFaults$'
+	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./regions -all
+	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500
+	go test -count=1 -timeout 1h ./pubsub/internal/group -group.seeds 10000
+	SIM_SEEDS=500 go -C pubsub/kafka test -count=1 -timeout 1h . -run '^Test(Churn|NoOwner|Memory)' -backlog 1000000
+}
+
+# Guided fuzzing, complete enumerations, large sizes, and many faults of real processes.
+step_long() {
+	FUZZ_GUIDED=1 FUZZRUNS=${FUZZRUNS:-200000} step_fuzz
+	with_more_memory go -C verify test -count=1 -timeout 1h ./stack -all
+	with_more_memory go test -count=1 -timeout 1h ./pbft/internal/core -exhaustive
+	go test -count=1 ./admin -run '^TestStatusOfManyGroups$' -groups 1500
+	go test -count=1 ./crdt/replicate -run Enumerated -exhaustive
+	go -C verify test -count=1 -timeout 1h ./pbft -rounds 4
+	go test -count=1 -timeout 1h ./lb -run '^TestFailover' -exhaustive
+	go -C pubsub/jetstream test -count=1 -timeout 1h -parallel 8 . -faults 500 -oldgroups
+	search_kafka
+	need redis-server redis-server
+	go -C examples test -count=1 ./kv -run AsInRedis -patterns 20000
+	go -C quorum/bolt test -count=1 -timeout 1h -run NoWrongBit . -bolt.step 1
+	go -C verify test -count=1 -timeout 1h -run Large ./durable -large
+	go test -count=1 -timeout 1h ./quorum -run '^(TestTheCostOfRepairDependsOnTheDifference|TestStalenessMatchesThePaper)$' -long
+	go test -count=1 -timeout 1h ./crdt/replicate -run '^TestFirstCopyCostsTheSameForEachValue$' -values 200000
+	go -C verify test -count=1 -timeout 1h ./ml -run '^TestRandomKills$' -kills 5
+}
