@@ -4,16 +4,43 @@ package nojson
 
 import (
 	"errors"
-	"fmt"
+	"runtime"
+	"strings"
 )
 
 // Refuse is for embedding, under an alias that is not exported.
 type Refuse struct{}
 
-var errNoJSON = fmt.Errorf("%w: the type has no JSON: save the values that it was created from", errors.ErrUnsupported)
-
 // MarshalJSON returns an error that matches errors.ErrUnsupported.
-func (Refuse) MarshalJSON() ([]byte, error) { return nil, errNoJSON }
+func (Refuse) MarshalJSON() ([]byte, error) { return nil, refusal{} }
 
 // UnmarshalJSON returns an error that matches errors.ErrUnsupported.
-func (Refuse) UnmarshalJSON([]byte) error { return errNoJSON }
+func (Refuse) UnmarshalJSON([]byte) error { return refusal{} }
+
+type refusal struct{}
+
+func (refusal) Error() string {
+	return "unsupported operation: the type has no JSON: save the values that it was created from"
+}
+
+// Is matches errors.ErrUnsupported for every caller except encoding/json. Since Go 1.27, that
+// package replaces a matching error by its own, so the user would lose the advice and the match.
+//
+// A method MarshalJSONTo with another error is no alternative. It would take precedence over the
+// MarshalJSON of a user's struct that embeds one of our types.
+func (refusal) Is(target error) bool {
+	return target == errors.ErrUnsupported && !strings.HasPrefix(callerOfErrorsIs(), "encoding/json/")
+}
+
+// callerOfErrorsIs returns the full name of the function that has called errors.Is.
+func callerOfErrorsIs() string {
+	callers := make([]uintptr, 32)
+	n := runtime.Callers(3, callers) // without Callers, this function and refusal.Is
+	frames := runtime.CallersFrames(callers[:n])
+	for {
+		frame, more := frames.Next()
+		if !more || !strings.HasPrefix(frame.Function, "errors.") {
+			return frame.Function
+		}
+	}
+}

@@ -3,6 +3,7 @@ package nojson_test
 import (
 	"encoding/json"
 	"errors"
+	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -15,7 +16,32 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestRefuse(t *testing.T) {
 	var value struct{ nojson.Refuse }
-	_, err := json.Marshal(value)
-	require.ErrorIs(t, err, errors.ErrUnsupported)
-	require.ErrorIs(t, json.Unmarshal([]byte("{}"), &value), errors.ErrUnsupported)
+	_, saving := json.Marshal(value)
+	_, direct := value.MarshalJSON()
+	_, wrapped := json.Marshal(wrapper{})
+	loading := json.Unmarshal([]byte("{}"), &value)
+	for _, err := range []error{saving, direct, wrapped, loading, value.UnmarshalJSON(nil)} {
+		require.ErrorIs(t, err, errors.ErrUnsupported)
+		require.NotErrorIs(t, err, io.EOF)
+		require.ErrorContains(t, err, "save the values that it was created from")
+	}
+}
+
+type wrapper struct{}
+
+func (wrapper) MarshalJSON() ([]byte, error) {
+	data, err := json.Marshal(nojson.Refuse{})
+	return data, errors.Join(err)
+}
+
+type withOwnJSON struct{ nojson.Refuse }
+
+func (withOwnJSON) MarshalJSON() ([]byte, error) { return []byte("1"), nil }
+func (withOwnJSON) UnmarshalJSON([]byte) error   { return nil }
+
+func TestAnEmbeddingStructKeepsItsOwnJSON(t *testing.T) {
+	data, err := json.Marshal(withOwnJSON{})
+	require.NoError(t, err)
+	require.Equal(t, "1", string(data))
+	require.NoError(t, json.Unmarshal(data, &withOwnJSON{}))
 }
