@@ -79,6 +79,10 @@ type LeastConnections struct{}
 // with fewer calls in flight, divided by its weight. The result is nearly as good as that of
 // LeastConnections, with any number of backends (M. Mitzenmacher, "The power of two choices in
 // randomized load balancing", 2001). Leave ejection enabled, as with LeastConnections.
+//
+// If both draws give the same backend, the second is drawn evenly from the others. So in a small
+// pool, a backend with a low weight can get far more than its share. With the weights 100, 100
+// and 1, the third backend gets about 13% of the calls while the first is busy.
 type PowerOfTwo struct{}
 
 // LatencyAware draws four backends at random, in proportion to the weights, and chooses the one
