@@ -115,6 +115,9 @@ type gradient struct {
 	config     Gradient
 	baseline   float64       // the mean latency without a queue, in nanoseconds; 0 until a window has one
 	measuredAt time.Duration // when the baseline was measured
+	// unloadedLatency is the lowest baseline since the limit was last idle. Callers that hang up can
+	// raise the baseline to their timeout, but not this value.
+	unloadedLatency float64
 
 	// The first window gives a first baseline. If the service had a queue already, that
 	// baseline is too high. baselineHadQueue detects this when the limit grows.
@@ -135,8 +138,8 @@ const (
 	// If calls queue in the service, halving the limit lowers the latency to latencyDrop times
 	// its earlier value, or less.
 	latencyDrop = 0.75
-	// Answers that take more than slowAnswers times the baseline can be why callers hang up.
-	slowAnswers = 1.2
+	// Answers that take more than slowAnswers times as long as without load can be why callers hang up.
+	slowAnswers = 1.5
 )
 
 func (g *gradient) nextLimit(limit float64, s sample) float64 {
@@ -164,9 +167,12 @@ func (g *gradient) followBaseline(limit float64, s sample) float64 {
 	latency := float64(s.latency)
 	idle := s.isIdle(limit)
 	valid := g.baseline > 0 && s.now-g.measuredAt < g.config.Remeasure
-	if !idle && g.hangUpsHideQueue(limit, s) {
+	g.updateUnloadedLatency(limit, s)
+	if !idle && float64(s.lateAnswers) > slowAnswers*g.unloadedLatency {
+		// The latency is only the timeout of the callers. The true one is unknown and higher, so the
+		// next window must not conclude that halving the limit has not helped.
 		g.slowGrowth = true
-		return g.beginMeasuring(limit, latency)
+		return g.beginMeasuring(limit, math.Inf(1))
 	}
 	if g.limitBeforeShrink > 0 && g.noQueue(limit, latency) {
 		restored := min(g.limitBeforeShrink, 2*g.lastLimit)
@@ -213,11 +219,13 @@ func (g *gradient) beginMeasuring(limit, latency float64) float64 {
 	return limit / 2
 }
 
-// hangUpsHideQueue reports whether the latency is only the timeout of the callers. It then stays the
-// same when the limit is halved, however long the queue in the service is.
-func (g *gradient) hangUpsHideQueue(limit float64, s sample) bool {
+func (g *gradient) updateUnloadedLatency(limit float64, s sample) {
 	atMin := g.measuring && limit >= g.lastLimit
-	return g.baseline > 0 && float64(s.lateAnswers) > slowAnswers*g.baseline && !atMin
+	if g.baseline == 0 || atMin || s.isIdle(limit) && s.lateAnswers == 0 {
+		g.unloadedLatency = float64(s.latency)
+	} else {
+		g.unloadedLatency = min(g.unloadedLatency, g.baseline)
+	}
 }
 
 func (g *gradient) setBaseline(latency float64, now time.Duration) {
