@@ -77,7 +77,7 @@ func (s sample) isIdle(limit float64) bool { return float64(s.maxInUse) < limit/
 // calls faster, the service itself has become slower. The current latency then becomes the
 // baseline.
 //
-// Gradient also measures again if answers have become slower, and most callers cancel their calls
+// Gradient also halves the limit if answers have become slower, and most callers cancel their calls
 // after about the time that an answer takes. That is how an HTTP server sees timeouts.
 //
 // The algorithm follows Netflix's concurrency-limits and Envoy's adaptive concurrency
@@ -118,6 +118,7 @@ type gradient struct {
 	// unloadedLatency is the lowest baseline since the limit was last idle. Callers that hang up can
 	// raise the baseline to their timeout, but not this value.
 	unloadedLatency float64
+	hangUpLimit     float64 // the limit of the last window if hang-ups have halved it, or 0
 
 	// The first window gives a first baseline. If the service had a queue already, that
 	// baseline is too high. baselineHadQueue detects this when the limit grows.
@@ -144,7 +145,7 @@ const (
 
 func (g *gradient) nextLimit(limit float64, s sample) float64 {
 	next := g.followBaseline(limit, s)
-	if !g.exceedsMaxLatency(s.latency) || s.isIdle(limit) {
+	if !g.exceedsMaxLatency(s.latency) {
 		return next
 	}
 	g.slowGrowth = true
@@ -167,12 +168,10 @@ func (g *gradient) followBaseline(limit float64, s sample) float64 {
 	latency := float64(s.latency)
 	idle := s.isIdle(limit)
 	valid := g.baseline > 0 && s.now-g.measuredAt < g.config.Remeasure
-	g.updateUnloadedLatency(limit, s)
-	if !idle && float64(s.lateAnswers) > slowAnswers*g.unloadedLatency {
-		// The latency is only the timeout of the callers. The true one is unknown and higher, so the
-		// next window must not conclude that halving the limit has not helped.
+	if g.hangUpsHideQueue(limit, s) {
 		g.slowGrowth = true
-		return g.beginMeasuring(limit, math.Inf(1))
+		g.setBaseline(g.unloadedLatency, s.now)
+		return limit / 2
 	}
 	if g.limitBeforeShrink > 0 && g.noQueue(limit, latency) {
 		restored := min(g.limitBeforeShrink, 2*g.lastLimit)
@@ -188,7 +187,8 @@ func (g *gradient) followBaseline(limit float64, s sample) float64 {
 	case idle && (!valid || g.baselineUnverified): // without load there is no queue
 		g.setBaseline(latency, s.now)
 	case !valid || g.baselineUnverified && g.baselineHadQueue(limit, latency, s):
-		return g.beginMeasuring(limit, latency)
+		g.measuring, g.limitBeforeShrink, g.lastLimit, g.lastLatency = true, limit, limit, latency
+		return limit / 2
 	default:
 		g.lowerBaseline(latency, s.successes)
 	}
@@ -213,19 +213,21 @@ func (g *gradient) followBaseline(limit float64, s sample) float64 {
 	return limit*latencyCut*overloadCut + math.Sqrt(limit)
 }
 
-// beginMeasuring begins to measure the baseline, and returns the first limit for that.
-func (g *gradient) beginMeasuring(limit, latency float64) float64 {
-	g.measuring, g.limitBeforeShrink, g.lastLimit, g.lastLatency = true, limit, limit, latency
-	return limit / 2
-}
-
-func (g *gradient) updateUnloadedLatency(limit float64, s sample) {
-	atMin := g.measuring && limit >= g.lastLimit
+// hangUpsHideQueue reports whether the latency is only the timeout of the callers. It then does not
+// fall with the limit, so noQueue would take it for the baseline.
+func (g *gradient) hangUpsHideQueue(limit float64, s sample) bool {
+	atMin := limit == g.hangUpLimit // halving has not changed the limit, so the service itself is slow
 	if g.baseline == 0 || atMin || s.isIdle(limit) && s.lateAnswers == 0 {
 		g.unloadedLatency = float64(s.latency)
 	} else {
 		g.unloadedLatency = min(g.unloadedLatency, g.baseline)
 	}
+	if float64(s.lateAnswers) <= slowAnswers*g.unloadedLatency {
+		g.hangUpLimit = 0
+		return false
+	}
+	g.hangUpLimit = limit
+	return true
 }
 
 func (g *gradient) setBaseline(latency float64, now time.Duration) {

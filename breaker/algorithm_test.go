@@ -132,3 +132,17 @@ func TestAIMDAddsOneOrBacksOff(t *testing.T) {
 	require.InDelta(t, 18, a.nextLimit(20, sample{successes: 99, overloads: 1, maxInUse: 20}), 1e-9)
 	require.InDelta(t, 20, a.nextLimit(20, sample{successes: 10, maxInUse: 9}), 1e-9)
 }
+
+func TestMaxLatencyLowersTheLimitWhateverTheBaselineIs(t *testing.T) {
+	for text, want := range map[string]float64{
+		"gradient":                  150,
+		"gradient maxlatency=1s":    150,
+		"gradient maxlatency=800ms": 80,
+		"gradient maxlatency=1ms":   50,
+	} {
+		algorithm, err := parseAlgorithm(text)
+		require.NoError(t, err)
+		c := algorithm.withDefaults(validate.New(ErrInvalid, "AdaptiveConfig")).newController()
+		require.InDelta(t, want, c.nextLimit(100, sample{latency: time.Second, successes: 20, maxInUse: 100}), 0.01, text)
+	}
+}

@@ -25,6 +25,22 @@
 // outside. With a Keyed, pass the result of [Keyed.Get]. You can also write your own
 // [Guard].
 //
+// # Overload
+//
+// If calls keep coming faster than they end, a long queue lets each call in with no time left.
+// Bulkhead and Adaptive prevent that with the same rule as package ratelimit.
+//
+// A queue is overloaded if more than an eighth of its calls have missed their deadlines during a
+// whole timeout, and no wait in that time was shorter than half of a timeout. A call that has waited
+// for more than half of its time then gets [ErrShed] when its turn comes. Calls with a longer timeout
+// or without a deadline keep their place. The shedding ends when no call has had to wait for one
+// timeout, or else after ten timeouts. It begins again as soon as calls miss their deadlines again.
+//
+// The rule needs calls that fail when their context ends, and a deadline or the AttemptTimeout of
+// package retry. The context of an HTTP handler has no deadline, so size the queue of a [Middleware]
+// as BulkheadConfig.Waiting and AdaptiveConfig.WaitFor describe. If several Adaptives share one
+// bottleneck, set Gradient.MaxLatency.
+//
 // # What to know
 //
 // Calls that the caller cancels do not count as failures. Calls that exceed their

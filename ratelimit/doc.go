@@ -49,6 +49,23 @@
 // Callers of Wait are served in order. Memory is bounded, and no limiter has a goroutine
 // of its own.
 //
+// # Overload
+//
+// If callers keep coming faster than the limit, the queue of Wait grows until each caller gets its
+// token with no time left for its call. Limiter, Keyed and Leaky prevent that with one rule.
+//
+// A queue is overloaded if it has been too long for some callers during a whole timeout, and no
+// wait in that time was shorter than half of a timeout. Wait then returns a [LimitedError] to
+// callers that would wait for more than half of their time. Callers with a longer timeout or without
+// a deadline keep waiting in order. The AttemptTimeout of package retry counts as a deadline.
+//
+// The refusals end when no caller has had to wait for one timeout, or else after ten timeouts. They
+// begin again as soon as the queue is too long again. If fewer than a fifth of the callers were
+// refused, a wait of three quarters of the timeout is enough for that, up to three times in a row.
+//
+// The rule cannot help callers that only cancel their context, such as the handlers of an HTTP
+// server. Give their contexts a timeout, or use a Leaky whose Queue drains in half of their time.
+//
 // # Choosing the burst
 //
 // While the bucket is full, no tokens are added. If callers pause for longer than the
