@@ -1,6 +1,7 @@
 package raft_test
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -99,6 +100,35 @@ func TestDurableStateWithoutItsLogIsKept(t *testing.T) {
 		require.ErrorIs(w.T(), err, raft.ErrInvalid)
 		require.ErrorContains(w.T(), err, "has applied entry 7, but Config.Storage ends at entry 0")
 		require.Equal(w.T(), &ticketTable{last: 5, index: 7}, table)
+	})
+}
+
+// The test follows "If the database is ahead of the log", for a single voter whose log has lost its end.
+func TestDurableStateAheadOfItsLogIsRestored(t *testing.T) {
+	const lost = 5
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t, ctx, table := w.T(), w.T().Context(), &ticketTable{}
+		config := raft.Config{Transport: w.Join("a"), Storage: raft.NewMemoryStorage(), StateMachine: table, Voters: abc[:1]}
+		n := must(raft.Start(config))
+		must(n.Propose(ctx, nil))
+		require.NoError(t, n.Close())
+		table.last += lost
+		table.index += lost
+		must(raft.Recover(config.Storage, raft.Membership{Voters: abc[:1]}))
+		_, err := raft.Start(config)
+		require.ErrorContains(t, err, "keep the state")
+
+		var backup bytes.Buffer
+		config.Storage, config.StateMachine = raft.NewMemoryStorage(), struct{ raft.StateMachine }{table}
+		n = must(raft.Start(config))
+		require.NoError(t, n.Ready(ctx))
+		require.NoError(t, n.Backup(ctx, &backup))
+		require.NoError(t, n.Close())
+
+		config.Storage, config.StateMachine, config.Backup = raft.NewMemoryStorage(), &ticketTable{}, &backup
+		n = must(raft.Start(config))
+		defer n.Close()
+		require.Equal(t, fmt.Sprint(lost+2), string(must(n.Propose(ctx, nil))))
 	})
 }
 
