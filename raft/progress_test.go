@@ -89,8 +89,21 @@ func (r *progressRun) outage(name string) {
 	r.crash(name)
 	r.requireWrites(10 * r.config.Election)
 	time.Sleep(r.duration(5*time.Second, 45*time.Second))
+	if r.Rand("burst", name).IntN(2) == 0 {
+		r.burst()
+	}
 	r.start(name)
 	r.requireReady(name)
+}
+
+// burst sends enough single commands to fill the leader's window for a follower that is down. That window
+// grows with the round trip, so the usual load does not fill it for a far follower.
+func (r *progressRun) burst() {
+	leader := r.nodes[r.leader()].node
+	for range 2500 {
+		r.callers.Go(func() { _, _ = leader.Propose(r.ctx, nil) }) // only the messages matter
+		time.Sleep(4 * time.Millisecond)
+	}
 }
 
 // lostDisk starts a node with an empty disk. Its Restore hangs at first.
