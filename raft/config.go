@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/parley-go/parley/internal/raftguard"
 	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/internal/saturate"
 	"github.com/parley-go/parley/internal/validate"
@@ -274,10 +275,8 @@ func (c *Config) coreConfig(disk uint64) core.Config {
 	if c.LeaseReads {
 		config.Lease = c.Election - c.MaxClockDrift
 	}
-	if guarded, ok := c.Storage.(interface{ NewGroupObstacle() string }); ok { // that of package server
-		config.NewGroupObstacle = guarded.NewGroupObstacle
-	}
-	if guard, ok := c.Storage.(restoreGuard); ok {
+	if guard, ok := c.Storage.(raftguard.Storage); ok {
+		config.NewGroupObstacle = guard.NewGroupObstacle
 		config.RestoreObstacle = guard.RestoreObstacle
 	}
 	return config

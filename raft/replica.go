@@ -59,6 +59,8 @@ type replica struct {
 	ledUntil time.Duration // the end of the last term in which this node was the leader; 0 if none
 	stuck    bool          // see warnIfStuck
 
+	founders []core.Disk // the disks that entry 1 registers, if this process has applied it
+
 	published publishedState
 	changed   wait.Change // of published, and the end of the node
 

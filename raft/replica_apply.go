@@ -134,6 +134,9 @@ func (r *replica) nextToApply() applyWork {
 		a.running = false
 		return applyWork{}
 	}
+	if a.index == 0 { // a snapshot may remove entry 1 once it is applied
+		r.founders = r.core.SnapshotInfo(1).Registry.Disks
+	}
 	last := &entries[len(entries)-1]
 	a.waiters, a.notified = r.waiters.TakeProposed(last.Index, last.Term, a.waiters[:0]), 0
 	return applyWork{entries: entries}

@@ -5,9 +5,11 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/internal/draw"
+	"github.com/parley-go/parley/internal/raftguard"
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/peer"
 	"github.com/parley-go/parley/raft/internal/sessions"
@@ -88,8 +90,8 @@ func newReplica(host *Host, config Config) (*replica, error) {
 	}
 	r.retention = retention{core: r.core, config: &r.config, log: &r.log}
 	r.unappliedIndex, r.savedCommitIndex = r.applier.index, r.applier.index
-	if querier, ok := config.Storage.(dataQuerier); ok {
-		querier.SetDataQuery(r.askForData)
+	if guard, ok := config.Storage.(raftguard.BuiltInStorage); ok {
+		guard.SetQueries(r.guardQueries(disk))
 	}
 	r.checkRestored(restored)
 	if !isNew && config.Backup != nil {
@@ -113,6 +115,16 @@ func (r *replica) newCore(disk uint64, state State) (*core.Core, error) {
 		config.BackupChecksum = checksum
 	}
 	return core.New(config, state, r.host.now())
+}
+
+// guardQueries returns the queries of a replica with the given id of its disk.
+func (r *replica) guardQueries(disk uint64) raftguard.Queries {
+	isFounder := func() bool {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return slices.Contains(r.founders, core.Disk{Node: r.name, ID: disk})
+	}
+	return raftguard.Queries{Data: r.askForData, IsFounder: isFounder}
 }
 
 // hasOnlyBackup reports whether the node runs, and has committed nothing after its backup.

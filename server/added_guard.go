@@ -7,24 +7,24 @@ import (
 	"sync"
 	"time"
 
-	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/raftguard"
 	"github.com/parley-go/parley/internal/wait"
-	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport"
 )
 
 // Gossip values have no room for all groups that a program adds. So a node without data of such a group asks
 // the other nodes. Their answers say whether it may help to start the group, and whether it is ready without it.
+// This file only asks. The rule is in start_rule.go.
 
 // An addedGuard has an inquiry for each added group that has no data on this node. Only its goroutines call
 // other parts, and never with mu, because a raft.Node calls the guard with its own lock.
 type addedGuard struct {
-	node    string
-	cluster *gossip.Cluster
-	wake    chan struct{}
+	node string
+	wake chan struct{}
+	disk diskAge // set by activate
 
 	mu        sync.Mutex
-	active    bool                // the groups of the server have started, so all further ones are added
+	active    bool                // the groups of the server have started, so all later ones are added
 	inquiries map[string]*inquiry // by group
 	asking    map[string]bool     // the nodes with calls in flight
 	hasAsked  bool                // the first round has begun
@@ -36,12 +36,12 @@ type addedGuard struct {
 	lacking map[string]bool // the groups that were closed while they may have been lost
 }
 
-// A stateGroup is what an addedGuard uses of the group "state".
-type stateGroup struct {
-	node       *raft.Node
+// A guardEnvironment has all I/O of an addedGuard.
+type guardEnvironment struct {
+	awaitPeers func(context.Context) bool
+	findPeers  func() peers
 	ask        dataQuery
-	founded    func() bool // this process has helped to start the group
-	diskIsNew  bool        // the newDiskMark was set at the start
+	isFounder  func() bool // this disk has elected the first leader of the group "state"
 	removeMark func()
 }
 
@@ -52,6 +52,8 @@ type guardedTransport struct {
 	logs  *groupLogs
 }
 
+var _ raftguard.Host = guardedTransport{}
+
 // Unguarded returns the transport of the host.
 func (t guardedTransport) Unguarded() transport.Transport { return t.Transport }
 
@@ -59,37 +61,39 @@ func (t guardedTransport) Unguarded() transport.Transport { return t.Transport }
 func (t guardedTransport) HasLog(group string) bool { return t.logs.exists(group) }
 
 // WatchEmptyGroup is called when a node starts without data, or with only a backup.
-func (t guardedTransport) WatchEmptyGroup(group string) (isNew func() (isNew, decided bool), stop func(hasData bool)) {
-	return t.guard.watch(group)
+func (t guardedTransport) WatchEmptyGroup(group string, own raftguard.Data) raftguard.Watch {
+	return t.guard.watch(group, own)
 }
 
-func newAddedGuard(node string, cluster *gossip.Cluster) *addedGuard {
+func newAddedGuard(node string) *addedGuard {
 	return &addedGuard{
-		node: node, cluster: cluster, wake: make(chan struct{}, 1),
+		node: node, wake: make(chan struct{}, 1),
 		inquiries: map[string]*inquiry{}, asking: map[string]bool{}, lacking: map[string]bool{},
 	}
 }
 
 // activate makes the guard watch the groups that start from now on.
-func (g *addedGuard) activate(diskIsNew bool) {
+func (g *addedGuard) activate(disk diskAge) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.active = true
-	g.joinedEmpty, g.newDisk = diskIsNew, diskIsNew
+	g.disk = disk
+	g.joinedEmpty, g.newDisk = disk != diskIsOld, disk != diskIsOld
 }
 
-func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), stop func(hasData bool)) {
+func (g *addedGuard) watch(group string, own raftguard.Data) raftguard.Watch {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.active {
-		return func() (bool, bool) { return false, true }, func(bool) {}
+		return raftguard.Watch{}
 	}
-	q := newInquiry(g.newDisk || g.lacking[group])
+	restoredTogether := g.disk == diskIsRestored && own == raftguard.OnlyBackup // so the backup is no leftover
+	q := newInquiry(g.newDisk && !restoredTogether || g.lacking[group])
 	delete(g.lacking, group)
 	early := !g.hasAsked // the node may have restarted without the storage of this group
 	g.inquiries[group] = q
 	wait.Wake(g.wake)
-	isNew = func() (isNew, decided bool) {
+	isNew := func() (isNew, decided bool) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if g.inquiries[group] != q {
@@ -100,7 +104,7 @@ func (g *addedGuard) watch(group string) (isNew func() (isNew, decided bool), st
 		}
 		return q.isNew(), true
 	}
-	return isNew, func(hasData bool) { g.end(group, q, hasData) }
+	return raftguard.Watch{IsNew: isNew, Stop: func(own raftguard.Data) { g.end(group, q, own == raftguard.Committed) }}
 }
 
 // end ends an inquiry. hasData says whether this node has data of the group.
@@ -116,46 +120,44 @@ func (g *addedGuard) end(group string, q *inquiry, hasData bool) {
 	}
 }
 
-func (g *addedGuard) obstacle(group string) string {
+// decide applies the rule to the present answers about a group.
+func (g *addedGuard) decide(group string, hasBackup bool) decision {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if q := g.inquiries[group]; q != nil {
-		return q.obstacle()
+		return decide(q.situation(hasBackup))
 	}
-	return emptyIsSearching // the node is starting or closing
-}
-
-func (g *addedGuard) restoreObstacle(group string) string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if q := g.inquiries[group]; q != nil {
-		return q.restoreObstacle()
-	}
-	return restoreIsSearching
+	return decide(situation{}) // the node is starting or closing
 }
 
 // run asks the other nodes until ctx ends. It is idle while there are no inquiries.
-func (g *addedGuard) run(ctx context.Context, state stateGroup) {
+func (g *addedGuard) run(ctx context.Context, env guardEnvironment) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	if !state.diskIsNew && !g.awaitInquiry(ctx) {
+	if g.disk == diskIsOld && !g.awaitInquiry(ctx) {
 		return
 	}
-	if !g.awaitCluster(ctx, state.node) {
+	if !env.awaitPeers(ctx) {
 		return
 	}
 	switch {
-	case !state.diskIsNew:
-	case state.founded():
+	case g.disk == diskIsOld:
+	case env.isFounder():
 		g.endNewDisk(true)
-		state.removeMark()
+		env.removeMark()
 	default:
-		calls.Go(func() { g.reachMembers(ctx, state) })
+		calls.Go(func() { g.reachMembers(ctx, env) })
 	}
 	for g.awaitInquiry(ctx) {
-		g.endFinished(ctx, state.ask)
-		for node, due := range g.beginRound(g.findPeers(state.node)) {
-			calls.Go(func() { g.askNode(ctx, state.ask, node, due) })
+		g.endFinished(ctx, env.ask)
+		found := env.findPeers()
+		for node, due := range g.beginRound(found) {
+			calls.Go(func() {
+				defer g.endAsking(node)
+				if !found[node].unannounced || g.checkIsServer(ctx, env.ask, node) {
+					g.askNode(ctx, env.ask, node, due)
+				}
+			})
 		}
 		select {
 		case <-g.wake:
@@ -186,23 +188,10 @@ func (g *addedGuard) openInquiries() map[string]*inquiry {
 	return maps.Clone(g.inquiries)
 }
 
-// awaitCluster waits until this node knows the present members of the group "state", and has joined gossip.
-func (g *addedGuard) awaitCluster(ctx context.Context, state *raft.Node) bool {
-	for state.Barrier(ctx) != nil {
-		if !wait.Slept(ctx, time.Second) { // a removed node may be added again
-			return false
-		}
-	}
-	limited, cancel := context.WithTimeout(ctx, maxSearch)
-	defer cancel()
-	_ = g.cluster.Ready(limited) // a single voter goes on without its seeds
-	return ctx.Err() == nil
-}
-
 // reachMembers ends newDisk when all members of the group "state" answer. It removes the mark when the groups
 // that were started until then have data, or are known to be new.
-func (g *addedGuard) reachMembers(ctx context.Context, state stateGroup) {
-	for len(state.ask.survey(ctx, g.findPeers(state.node).members, "state")[0][unknownData]) > 0 {
+func (g *addedGuard) reachMembers(ctx context.Context, env guardEnvironment) {
+	for len(env.ask.survey(ctx, env.findPeers().members(), "state")[raftguard.Unknown]) > 0 {
 		if !wait.Slept(ctx, longestAskInterval) {
 			return
 		}
@@ -213,7 +202,7 @@ func (g *addedGuard) reachMembers(ctx context.Context, state stateGroup) {
 			return
 		}
 	}
-	state.removeMark()
+	env.removeMark()
 }
 
 func (g *addedGuard) mayLackAGroup() bool {
@@ -233,38 +222,17 @@ func (g *addedGuard) endNewDisk(clusterIsNew bool) {
 	defer g.mu.Unlock()
 	g.joinedEmpty, g.newDisk = !clusterIsNew, false
 	for _, q := range g.inquiries {
-		q.mayBeLost = q.mayBeLost && !clusterIsNew
+		q.newDisk = q.newDisk && !clusterIsNew
 	}
 	if clusterIsNew {
 		clear(g.lacking)
 	}
 }
 
-func (g *addedGuard) findPeers(state *raft.Node) peers {
-	m := state.Status().Membership
-	p := peers{known: true, members: g.others(m.Voters, m.Outgoing, m.Learners)}
-	for member := range g.cluster.Members() {
-		isServer := member.Value(valuePrefix+"state") != "" || m.Contains(member.Name)
-		if isServer && member.Name != g.node {
-			p.running = append(p.running, member.Name)
-		}
-	}
-	return p
-}
-
-// others returns each name of the lists once, except that of this node.
-func (g *addedGuard) others(lists ...[]string) []string {
-	return slices.DeleteFunc(union(lists...), func(name string) bool { return name == g.node })
-}
-
-func union(lists ...[]string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
-}
-
 // endFinished ends the inquiries of the groups that have data on this node by now.
 func (g *addedGuard) endFinished(ctx context.Context, ask dataQuery) {
 	for group, q := range g.openInquiries() {
-		if ask(ctx, g.node, group) == groupData {
+		if ask(ctx, g.node, group) == raftguard.Committed {
 			g.end(group, q, true)
 		}
 	}
@@ -280,7 +248,7 @@ func (g *addedGuard) beginRound(p peers) map[string]map[string]*inquiry {
 		q.setPeers(p)
 	}
 	round := map[string]map[string]*inquiry{}
-	for _, node := range union(p.running, p.members) {
+	for node := range p {
 		if g.asking[node] {
 			continue
 		}
@@ -294,18 +262,33 @@ func (g *addedGuard) beginRound(p peers) map[string]map[string]*inquiry {
 	return round
 }
 
+// checkIsServer asks an unannounced peer whether it runs the group "state". One call serves all inquiries.
+func (g *addedGuard) checkIsServer(ctx context.Context, ask dataQuery, node string) bool {
+	kind := ask(ctx, node, "state")
+	isServer := kind != raftguard.Unknown && kind != raftguard.NoLog
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	for _, q := range g.inquiries {
+		q.checks[node] = serverCheck{q.checks[node].isServer || isServer, time.Now()}
+	}
+	return isServer
+}
+
 // askNode records each answer as it arrives.
 func (g *addedGuard) askNode(ctx context.Context, ask dataQuery, node string, due map[string]*inquiry) {
-	record := dataQuery(func(ctx context.Context, node, group string) dataKind {
+	record := dataQuery(func(ctx context.Context, node, group string) raftguard.Data {
 		kind := ask(ctx, node, group)
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		due[group].record(node, kind)
 		return kind
 	})
-	if slices.Contains(record.surveyNode(ctx, node, slices.Sorted(maps.Keys(due))), unknownData) {
+	if slices.Contains(record.surveyNode(ctx, node, slices.Sorted(maps.Keys(due))), raftguard.Unknown) {
 		_ = wait.Sleep(ctx, shortestAskInterval) // a refused connection fails at once
 	}
+}
+
+func (g *addedGuard) endAsking(node string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.asking, node)

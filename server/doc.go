@@ -51,10 +51,11 @@
 // /healthz succeeds as long as the server runs. If the disk or the state machine fails, Run returns
 // the cause, so that the process can end.
 //
-// # More groups
+// # Added groups
 //
-// [Server.StartGroup] adds a group, such as a shard. The program examples/shards shows how, and its README
-// says when that pays. Use admin.RaftHost for the status page.
+// An added group is a Raft group on Host other than "state" and "lease", such as a shard. [Server.StartGroup]
+// starts one, and states when it may begin. The program examples/shards shows how, and its README says when
+// that pays. Use admin.RaftHost for the status page.
 //
 // If an added group fails, Run returns the cause after 10 s, unless the program has closed its node by then.
 // The program may then start the group again.

@@ -6,6 +6,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"path/filepath"
+	"slices"
 	"sync"
 
 	"github.com/parley-go/parley/internal/machine"
@@ -26,24 +27,68 @@ type groupLogs struct {
 	errs     []error // of the logs that were closed since then
 }
 
-// open opens the log of a group. closeLog may be called more than once.
-func (l *groupLogs) open(group string, config wal.Config) (log *wal.Log, closeLog func(), err error) {
+// A groupLog is an open log. End it either with close or with groupLogs.discard.
+type groupLog struct {
+	*wal.Log
+	close   func()   // may be called more than once
+	created []string // the files after opening, if the directory had none before
+}
+
+// open opens the log of a group.
+func (l *groupLogs) open(group string, config wal.Config) (log groupLog, err error) {
 	if err := l.reserve(group); err != nil {
-		return nil, nil, err
+		return log, err
 	}
 	config.Machine = l.machine
 	if machine.Simulated(l.machine) {
 		config.SegmentSize = 0 // the default is small there
 	}
-	if log, err = wal.Open(filepath.Join(l.dir, group), config); err != nil {
-		l.release(group, nil)
-		return nil, nil, fmt.Errorf("server: group %q: %w", group, err)
+	existed := l.exists(group)
+	log.Log, err = wal.Open(filepath.Join(l.dir, group), config)
+	if !existed && !errors.Is(err, wal.ErrLocked) {
+		log.created, _ = l.list(group) // after an error, nothing is removed
+	}
+	if err != nil {
+		l.release(group, l.remove(group, log.created))
+		return log, fmt.Errorf("server: group %q: %w", group, err)
 	}
 	closeOnce := machine.Once(l.machine, func() error {
 		l.release(group, log.Close())
 		return nil
 	})
-	return log, func() { _ = closeOnce() }, nil // release has the error
+	log.close = func() { _ = closeOnce() } // release has the error
+	return log, nil
+}
+
+// discard closes a log whose node has not started. It removes a log that open has created, which would keep the
+// group from beginning on other nodes. If a durable state machine is in use and files were added since then,
+// all stay, because they may be its database, or the backup that it has restored.
+func (l *groupLogs) discard(group string, log groupLog, durable bool) {
+	closeErr := log.Close()
+	files, err := l.list(group)
+	if err == nil && len(log.created) > 0 && (!durable || slices.Equal(files, log.created)) {
+		err = l.remove(group, files)
+	}
+	l.release(group, errors.Join(closeErr, err))
+}
+
+// remove removes the files of a new log. Its segment has the lowest name and goes last, so that wal.Open
+// accepts what a crash leaves.
+func (l *groupLogs) remove(group string, files []string) error {
+	disk, dir := machine.Of(l.machine).Disk, filepath.Join(l.dir, group)
+	for _, name := range slices.Backward(files) {
+		if err := disk.Remove(filepath.Join(dir, name)); err != nil {
+			return err
+		}
+		if err := disk.SyncDir(dir); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (l *groupLogs) list(group string) ([]string, error) {
+	return machine.Of(l.machine).Disk.List(filepath.Join(l.dir, group))
 }
 
 func (l *groupLogs) reserve(group string) error {
@@ -95,6 +140,6 @@ func (l *groupLogs) exists(group string) bool {
 	if !isGroupName(group) {
 		return false
 	}
-	files, err := machine.Of(l.machine).Disk.List(filepath.Join(l.dir, group))
+	files, err := l.list(group)
 	return len(files) > 0 || err != nil && !errors.Is(err, fs.ErrNotExist)
 }

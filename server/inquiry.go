@@ -1,10 +1,11 @@
 package server
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
+
+	"github.com/parley-go/parley/internal/raftguard"
 )
 
 // A node is asked again after a quarter of the age of the inquiry, within these limits.
@@ -13,82 +14,104 @@ const (
 	longestAskInterval  = restartTime / 3
 )
 
-// firstAnswerTime is how long a probe waits for the first answers about a group.
+// firstAnswerTime is how long a probe waits for the first answers about a group. An unannounced peer has
+// the same time to show that it is a server.
 const firstAnswerTime = 250 * time.Millisecond
 
-// peers are the other nodes that may have data of an added group.
-type peers struct {
-	known   bool     // otherwise the lists are empty
-	running []string // the servers that gossip shows
-	members []string // of the group "state"
+// An inquiry collects what the other nodes answer about a group that has no data on this node.
+type inquiry struct {
+	began   time.Time
+	asked   time.Time // the start of the first round
+	newDisk bool      // see situation
+	peers   peers     // as of the latest round; nil before the first
+	answers map[string]answer
+	checks  map[string]serverCheck // of the unannounced peers
 }
 
-// An inquiry has what the other nodes have answered about a group that has no data on this node. An answer
-// still counts when its node has failed, because that may only be restarting.
-type inquiry struct {
-	began     time.Time
-	asked     time.Time // the start of the first round
-	mayBeLost bool      // the group was started on a new disk, so members that are down must answer too
-	peers     peers     // as of the latest round
-	answers   map[string]answer
+// A serverCheck says whether an unannounced peer has ever answered as a server, and when it was last asked.
+type serverCheck struct {
+	isServer bool
+	time     time.Time
 }
 
 type answer struct {
-	kind dataKind
-	time time.Time
+	kind    raftguard.Data
+	time    time.Time
+	wasDown bool // see peerFacts
+	hasData bool // the log is known to have entries or a backup, even if it is closed now
 }
 
-func newInquiry(mayBeLost bool) *inquiry {
-	return &inquiry{began: time.Now(), mayBeLost: mayBeLost, answers: map[string]answer{}}
+func newInquiry(newDisk bool) *inquiry {
+	return &inquiry{began: time.Now(), newDisk: newDisk, answers: map[string]answer{}, checks: map[string]serverCheck{}}
 }
 
 // setPeers is called at the start of each round.
 func (q *inquiry) setPeers(p peers) {
-	if !q.peers.known {
+	if q.peers == nil {
 		q.asked = time.Now()
 	}
 	q.peers = p
+	maps.DeleteFunc(q.checks, func(node string, _ serverCheck) bool { return !p[node].unannounced })
+	for node, a := range q.answers {
+		a.wasDown = a.wasDown || !p[node].running
+		q.answers[node] = a
+	}
 }
 
 func (q *inquiry) isDue(node string) bool {
 	last, answered := q.answers[node]
+	if !answered {
+		check, checked := q.checks[node]
+		return !checked || check.isServer || time.Since(check.time) >= longestAskInterval
+	}
 	interval := min(max(time.Since(q.began)/4, shortestAskInterval), longestAskInterval)
-	return !answered || time.Since(last.time) >= interval
+	return time.Since(last.time) >= interval || last.wasDown && q.peers[node].running
 }
 
-func (q *inquiry) record(node string, kind dataKind) {
-	if kind == unknownData {
+func (q *inquiry) record(node string, kind raftguard.Data) {
+	if kind == raftguard.Unknown {
 		return
 	}
-	if earlier := q.answers[node].kind; kind == closedLog && earlier == groupData {
-		kind = earlier // the log still has that data
-	}
-	q.answers[node] = answer{kind, time.Now()}
+	hasData := kind == raftguard.Committed || kind == raftguard.OnlyBackup || kind == raftguard.ClosedLog && q.answers[node].hasData
+	q.answers[node] = answer{kind: kind, time: time.Now(), hasData: hasData}
 }
 
-// nodesWith returns the nodes whose last answer is of one of the kinds.
-func (q *inquiry) nodesWith(kinds ...dataKind) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(q.answers)), func(node string) bool {
-		return !slices.Contains(kinds, q.answers[node].kind)
+// situation returns the input of the rule. It includes nodes that have answered and are no longer peers.
+func (q *inquiry) situation(hasBackup bool) situation {
+	s := situation{hasBackup: hasBackup, newDisk: q.newDisk, knowsPeers: q.peers != nil}
+	names := slices.Collect(maps.Keys(q.answers))
+	for name, p := range q.peers {
+		check, checked := q.checks[name]
+		if !p.unannounced || check.isServer || !checked && time.Since(q.asked) < firstAnswerTime {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	for _, name := range slices.Compact(names) {
+		p, a := q.peers[name], q.answers[name]
+		s.peers = append(s.peers, peerFacts{
+			name: name, running: p.running, member: p.member,
+			answer: a.kind, recent: time.Since(a.time) < restartTime, wasDown: a.wasDown,
+		})
+	}
+	return s
+}
+
+// lacksAnswers reports whether the rule waits for a node that has never answered.
+func (q *inquiry) lacksAnswers() bool {
+	s := q.situation(false)
+	return !s.knowsPeers || slices.ContainsFunc(s.peers, func(p peerFacts) bool {
+		return p.answer == raftguard.Unknown && s.causeToWaitFor(p) != noWait
 	})
-}
-
-// unanswered returns the nodes that must answer, and have not.
-func (q *inquiry) unanswered() []string {
-	required := union(q.peers.running)
-	if q.mayBeLost {
-		required = union(q.peers.running, q.peers.members)
-	}
-	return slices.DeleteFunc(required, func(node string) bool { return q.answers[node].kind != unknownData })
 }
 
 // isNewAfterFirstAnswers is like isNew, but says no until the other nodes have had time to answer. A probe
 // waits until the result is decided.
 func (q *inquiry) isNewAfterFirstAnswers() (isNew, decided bool) {
 	switch {
-	case !q.peers.known: // this lasts as long as the group "state" has no leader
+	case q.peers == nil: // this lasts as long as the group "state" has no leader
 		return false, time.Since(q.began) >= firstAnswerTime
-	case len(q.unanswered()) > 0 && time.Since(q.asked) < firstAnswerTime:
+	case time.Since(q.asked) < firstAnswerTime && q.lacksAnswers():
 		return false, false
 	}
 	return q.isNew(), true
@@ -96,43 +119,13 @@ func (q *inquiry) isNewAfterFirstAnswers() (isNew, decided bool) {
 
 // isNew returns raft.Status.NewGroup. A node that has lost no disk stays ready while answers are missing.
 func (q *inquiry) isNew() bool {
-	if q.mayBeLost {
-		return q.obstacle() == ""
+	for _, a := range q.answers {
+		if a.hasData || q.newDisk && a.kind == raftguard.ClosedLog {
+			return false
+		}
 	}
-	return len(q.nodesWith(groupData, backupData)) == 0
+	return !q.newDisk || !q.lacksAnswers()
 }
 
 // mayLackData reports whether this node may have lost data of the group with its disk.
-func (q *inquiry) mayLackData() bool { return q.mayBeLost && !q.isNew() }
-
-// obstacle returns why an empty node must not help to start the group, or "".
-func (q *inquiry) obstacle() string {
-	withData, closed, unanswered := q.nodesWith(groupData, backupData), q.nodesWith(closedLog), q.unanswered()
-	switch {
-	case !q.peers.known:
-		return emptyIsSearching + `, for which it needs the members of the group "state"`
-	case len(withData) > 0:
-		return describeNodesWithData(withData)
-	case len(closed) > 0:
-		return fmt.Sprintf("the nodes %q have a log of this group but do not run it, so this empty node starts no new one; "+
-			"start the group there, or remove its directory there if its data is not needed", closed)
-	case len(unanswered) > 0:
-		return fmt.Sprintf("the nodes %q have not told this empty node yet whether they have data of this group; "+
-			`if they are down, start them, or remove them from the group "state"`, unanswered)
-	}
-	return ""
-}
-
-// restoreObstacle is like obstacle, for a node that has only a backup. The old nodes of a restore are stopped,
-// so an answer counts only for restartTime.
-func (q *inquiry) restoreObstacle() string {
-	if !q.peers.known {
-		return restoreIsSearching
-	}
-	isGone := func(node string) bool {
-		return time.Since(q.answers[node].time) >= restartTime && !slices.Contains(q.peers.running, node)
-	}
-	newer := slices.DeleteFunc(q.nodesWith(groupData), isGone)
-	closed := slices.DeleteFunc(q.nodesWith(closedLog), isGone)
-	return describeRestoreObstacle(newer, union(closed, q.unanswered()))
-}
+func (q *inquiry) mayLackData() bool { return q.newDisk && !q.isNew() }

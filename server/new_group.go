@@ -2,7 +2,6 @@ package server
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -11,6 +10,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/raftguard"
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/wal"
@@ -25,6 +25,10 @@ const (
 	valuePrefix = "parley." // the name of the group follows
 	hasData     = "data"
 	isOpening   = "opening" // the node has not read its log yet
+
+	// spareKey shows that a member of gossip is a server, while it has no value for the group "state". It
+	// uses the bytes of that value. Earlier releases would take any value of the group for possible data.
+	spareKey = valuePrefix + "spare"
 
 	// maxSearch is how long an empty node waits for the first answer of another node. Nodes that have
 	// lost a member try its address about every five seconds.
@@ -48,14 +52,14 @@ type newGroupGuard struct {
 	transport *tcp.Transport
 	cluster   *gossip.Cluster
 	logger    *slog.Logger
-	ask       dataQuery // set while the node starts
+	ask       dataQuery   // set while the node starts
+	isFounder func() bool // likewise
 
 	mu        sync.Mutex
 	searching bool              // guarded by mu
 	others    map[string]string // the values of other nodes, if they are set; guarded by mu
 	lastSeen  time.Time         // when another node last had data, or the start of the node; guarded by mu
 
-	allowedStart  bool   // the node has been told that it may help to start the group; guarded by mu
 	restoreReason string // why the group must not begin from a backup; guarded by mu
 }
 
@@ -65,27 +69,17 @@ type guardedLog struct {
 	guard *newGroupGuard
 }
 
+var _ raftguard.BuiltInStorage = guardedLog{}
+
 // NewGroupObstacle returns why this node must not help to start the group, or "".
 func (l guardedLog) NewGroupObstacle() string { return l.guard.obstacle() }
 
 // RestoreObstacle is like NewGroupObstacle, for a node that has only a backup.
 func (l guardedLog) RestoreObstacle() string { return l.guard.restoreObstacle() }
 
-// SetDataQuery gives the guard the function with which the raft.Node asks other nodes.
-func (l guardedLog) SetDataQuery(ask func(ctx context.Context, node, group string) (hasData, onlyBackup bool, err error)) {
-	l.guard.ask = func(ctx context.Context, node, group string) dataKind {
-		switch found, onlyBackup, err := ask(ctx, node, group); {
-		case errors.Is(err, raft.ErrBusy):
-			return closedLog
-		case err != nil:
-			return unknownData
-		case onlyBackup:
-			return backupData
-		case found:
-			return groupData
-		}
-		return noData
-	}
+// SetQueries gives the guard the queries of its raft.Node.
+func (l guardedLog) SetQueries(q raftguard.Queries) {
+	l.guard.ask, l.guard.isFounder = q.Data, q.IsFounder
 }
 
 // NoNodeHasData returns raft.Status.NoNodeHasData for a node that is empty itself.
@@ -114,23 +108,14 @@ func (g *newGroupGuard) obstacle() string {
 	case len(nodes[isOpening]) > 0:
 		return fmt.Sprintf("the nodes %q are still reading their disks, which may have data of this group", nodes[isOpening])
 	case g.searching:
-		return emptyIsSearching
+		return "this empty node is still looking for nodes that have data of this group"
 	}
-	g.allowedStart = true
 	return ""
 }
-
-const emptyIsSearching = "this empty node is still looking for nodes that have data of this group"
 
 func describeNodesWithData(nodes []string) string {
 	return fmt.Sprintf("the nodes %q have data of this group, so this empty node starts no new one and waits for their leader; "+
 		"see their status, and add this node again if it was removed", nodes)
-}
-
-func (g *newGroupGuard) hasAllowedStart() bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.allowedStart
 }
 
 // search ends the search when this node knows the cluster and all seeds that answer, or when no other
@@ -204,14 +189,22 @@ func (g *newGroupGuard) watchMembers(ctx context.Context) {
 // start counts only when it is committed, because the first start of the group may still fail.
 func (g *newGroupGuard) announceData(ctx context.Context, node *raft.Node) {
 	if node.Status().Last == 0 {
+		g.announceSpare("1")
 		g.announce("")
 		for node.Status().Commit == 0 {
 			if !wait.Slept(ctx, dataPoll) {
 				return
 			}
 		}
+		g.announceSpare("")
 	}
 	g.announce(hasData)
+}
+
+func (g *newGroupGuard) announceSpare(value string) {
+	if g.group == "state" {
+		_ = g.cluster.Set(spareKey, value) // without the value, the others ask this node whether it is a server
+	}
 }
 
 func (g *newGroupGuard) announce(value string) {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/parley-go/parley/internal/raftguard"
 	"github.com/parley-go/parley/internal/wait"
 )
 
@@ -23,7 +24,7 @@ const (
 
 // guardRestore keeps the obstacle of a restored node up to date, until its group has begun.
 func (g *newGroupGuard) guardRestore(ctx context.Context) {
-	if g.ask(ctx, g.node, g.group) != backupData {
+	if g.ask(ctx, g.node, g.group) != raftguard.OnlyBackup {
 		g.setRestoreObstacle("") // a backup can now only come from a leader, which has passed its own guard
 		return
 	}
@@ -31,16 +32,17 @@ func (g *newGroupGuard) guardRestore(ctx context.Context) {
 		g.search(ctx)
 	}
 	newer := map[string]time.Time{} // when each node last had more than a backup
-	for g.ask(ctx, g.node, g.group) == backupData {
+	for g.ask(ctx, g.node, g.group) == raftguard.OnlyBackup {
 		announced, empty := g.runningNodes()
-		found := g.ask.survey(ctx, announced, g.group)[0]
+		found := g.ask.survey(ctx, announced, g.group)
 		maps.DeleteFunc(newer, func(name string, seen time.Time) bool {
-			return time.Since(seen) >= restartTime || slices.Contains(empty, name) || slices.Contains(found[backupData], name)
+			return time.Since(seen) >= restartTime || slices.Contains(empty, name) || slices.Contains(found[raftguard.OnlyBackup], name)
 		})
-		for _, name := range found[groupData] {
+		for _, name := range found[raftguard.Committed] {
 			newer[name] = time.Now()
 		}
-		unclear := slices.Concat(found[unknownData], found[noData]) // the latter have not loaded what they announce
+		// A node without data has not loaded yet what it announces.
+		unclear := slices.Concat(found[raftguard.Unknown], found[raftguard.NoLog], found[raftguard.EmptyLog])
 		g.setRestoreObstacle(describeRestoreObstacle(slices.Sorted(maps.Keys(newer)), unclear))
 		if !wait.Slept(ctx, dataPoll) {
 			return
@@ -77,11 +79,15 @@ func (g *newGroupGuard) restoreObstacle() string {
 func describeRestoreObstacle(newer, unclear []string) string {
 	switch {
 	case len(newer) > 0:
-		return fmt.Sprintf("the nodes %q have data of this group, so this node starts no new one from its backup; "+
-			"to keep their data, start this node with an empty storage and without the backup; "+
-			"to go back to the backup, stop them, and move their directories away", newer)
+		return describeNodesWithNewerData(newer)
 	case len(unclear) > 0:
 		return fmt.Sprintf("this node has only a backup, and the nodes %q have not told it yet whether they have newer data of this group", unclear)
 	}
 	return ""
+}
+
+func describeNodesWithNewerData(nodes []string) string {
+	return fmt.Sprintf("the nodes %q have data of this group, so this node starts no new one from its backup; "+
+		"to keep their data, start this node with an empty storage and without the backup; "+
+		"to go back to the backup, stop them, and move their directories of this group away", nodes)
 }

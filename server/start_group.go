@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/parley-go/parley/internal/raftguard"
 	"github.com/parley-go/parley/internal/validate"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/wal"
@@ -18,28 +19,49 @@ const (
 	groupKeepEntries     = 1000
 )
 
-// StartGroup starts this node's part of a further Raft group on Host, such as a shard. It opens the log in
-// Config.Dir, in a directory with the name of the group, and does not wait for other nodes. Call it again
-// after each restart of the process.
+// StartGroup starts this node's part of an added group: a Raft group on Host other than "state" and "lease",
+// such as a shard. It opens the log in Config.Dir, in a directory with the name of the group, and does not
+// wait for other nodes. Call it again after each restart of the process.
 //
 // Set Group and StateMachine, and leave Storage empty. Group consists of up to 250 ASCII letters, digits,
 // '-', '_' and '.', does not begin with a dot, and is neither "state" nor "lease", in upper or lower case.
-// Voters are those of the group, not of the server. Without them, the node waits until it is added.
+// Voters are those of the group, not of the server. Without them, the node waits until it is added. Leave
+// them out after the first start of the group, so that it cannot begin again while all its copies are down.
 //
 // The sizes suit many groups: the files of the log have 1 MiB, and KeepEntries is 1,000 by default. Unless
 // the state machine is a raft.DurableStateMachine, SnapshotEntries is 10,000 by default, and SnapshotBytes
 // 8 MiB. Raise both if the state is much larger.
 //
-// A node without data of the group, or with only a Backup, helps to start it only after the other running
-// nodes have answered that they have none, or no newer data. This node must be a member of the group "state"
-// for that. If it has joined that group with an empty disk, it also waits for members that are down, even
-// after a restart, unless it has reached all members before this call. If a group is closed while it waits
-// for its data, the next process must reach all members again. Status.NoLeaderReason says what it waits for.
-//
 // Closing the node closes its log, and so does closing the server. The files stay, and keep the group from
 // beginning again on other nodes. To reuse the name for a new group, remove them on all nodes.
 //
-// The errors are ErrInvalid, raft.ErrClosed after Close, and those of wal.Open and raft.Host.Start.
+// The errors are ErrInvalid, raft.ErrClosed after Close, and those of wal.Open and raft.Host.Start. A call that
+// fails removes the log if it has created it, unless a raft.DurableStateMachine may already depend on it.
+//
+// # When a group begins
+//
+// A node that has entries of the group continues with them. A node that has nothing, or only a backup, first
+// catches up with the group "state", of which it must be a member. Then it asks the other members, and all
+// servers that gossip shows. It helps to start the group unless one of them matches a row of this table.
+// Status.NoLeaderReason names those servers and the remedy. "More" means committed entries, and also a
+// backup if this node has nothing.
+//
+//	The other server  Its last answer       This node waits     Remedy
+//	runs              it has more           always              add this node to that group, without a backup
+//	runs              it has a closed log   always              start the group there, or move that log away
+//	runs              none since it joined  always              repair the network, or stop that server
+//	is down           more or a closed log  if it has nothing   start it, or remove it and restart this node
+//	is down           more or a closed log  if it has a backup  none: the wait ends 15 s after that answer
+//	is a down member  none                  if its disk is new  start it, or remove it from "state"
+//
+// A disk counts as new, also after a restart, until one of these disproves it:
+//
+//   - The directory "state" has more than a backup, and has no file NEW_DISK.
+//   - The disk has elected the first leader of the group "state", which has begun without a backup.
+//   - The node has reached all members before this call. That lasts beyond the process only when each group
+//     that was started before has got its data, or is known to be new.
+//
+// In the first process after raft.Restore of the group "state", a group with a backup ignores the last row.
 func (s *Server) StartGroup(config raft.Config) (*raft.Node, error) {
 	check := validate.New(ErrInvalid, "raft.Config")
 	check.Field(isGroupName(config.Group), "Group", fmt.Sprintf("%q", config.Group), fmt.Sprintf(groupNameRule, raft.MaxGroup))
@@ -55,14 +77,14 @@ func (s *Server) StartGroup(config raft.Config) (*raft.Node, error) {
 	}
 	config.KeepEntries = cmp.Or(config.KeepEntries, groupKeepEntries)
 	config.Logger = cmp.Or(config.Logger, s.config.Logger)
-	log, closeLog, err := s.logs.open(config.Group, wal.Config{SegmentSize: groupSegmentSize, DisableSnapshotCheck: durable})
+	log, err := s.logs.open(config.Group, wal.Config{SegmentSize: groupSegmentSize, DisableSnapshotCheck: durable})
 	if err != nil {
 		return nil, err
 	}
-	config.Storage = addedLog{Log: log, group: config.Group, guard: s.added, close: closeLog}
+	config.Storage = addedLog{Log: log.Log, group: config.Group, guard: s.added, close: log.close}
 	node, err := s.Host.Start(config)
 	if err != nil {
-		closeLog()
+		s.logs.discard(config.Group, log, durable)
 		return nil, fmt.Errorf("server: group %q: %w", config.Group, err)
 	}
 	return node, nil
@@ -85,11 +107,13 @@ type addedLog struct {
 	close func()
 }
 
+var _ raftguard.AddedStorage = addedLog{}
+
 // NewGroupObstacle returns why this node must not help to start the group, or "".
-func (l addedLog) NewGroupObstacle() string { return l.guard.obstacle(l.group) }
+func (l addedLog) NewGroupObstacle() string { return l.guard.decide(l.group, false).reason }
 
 // RestoreObstacle is like NewGroupObstacle, for a node that has only a backup.
-func (l addedLog) RestoreObstacle() string { return l.guard.restoreObstacle(l.group) }
+func (l addedLog) RestoreObstacle() string { return l.guard.decide(l.group, true).reason }
 
 // NodeClosed is called by the raft.Node when it no longer uses the log.
 func (l addedLog) NodeClosed() { l.close() }

@@ -5,52 +5,39 @@ import (
 	"sync"
 
 	"golang.org/x/sync/errgroup"
-)
 
-// A dataKind says what a node has of a group.
-type dataKind int
-
-const (
-	unknownData dataKind = iota // the node has not answered
-	noData
-	backupData // a restored backup, and nothing after it
-	groupData
-	closedLog // a log of an added group that the node does not run
+	"github.com/parley-go/parley/internal/raftguard"
 )
 
 // A dataQuery asks a node, which may be this one, what it has of a group.
-type dataQuery func(ctx context.Context, node, group string) dataKind
+type dataQuery func(ctx context.Context, node, group string) raftguard.Data
 
 // answers has the names of the nodes that have given each answer about one group.
-type answers map[dataKind][]string
+type answers map[raftguard.Data][]string
 
 // maxQueries limits the calls in flight to one node, so that many groups do not fill the transport.
 const maxQueries = 64
 
-// survey asks each node about each group, and returns the answers in the order of the groups. A node
-// that fails to answer gets no further calls.
-func (ask dataQuery) survey(ctx context.Context, nodes []string, groups ...string) []answers {
-	kinds := make([][]dataKind, len(nodes))
+// survey asks all nodes about a group at the same time.
+func (ask dataQuery) survey(ctx context.Context, nodes []string, group string) answers {
+	kinds := make([]raftguard.Data, len(nodes))
 	var all sync.WaitGroup
 	for n, node := range nodes {
-		all.Go(func() { kinds[n] = ask.surveyNode(ctx, node, groups) })
+		all.Go(func() { kinds[n] = ask(ctx, node, group) })
 	}
 	all.Wait()
-	result := make([]answers, len(groups))
-	for g := range groups {
-		result[g] = answers{}
-		for n, node := range nodes {
-			kind := kinds[n][g]
-			result[g][kind] = append(result[g][kind], node)
-		}
+	result := answers{}
+	for n, kind := range kinds {
+		result[kind] = append(result[kind], nodes[n])
 	}
 	return result
 }
 
-func (ask dataQuery) surveyNode(ctx context.Context, node string, groups []string) []dataKind {
+// surveyNode asks a node about each group. A node that fails to answer gets no further calls.
+func (ask dataQuery) surveyNode(ctx context.Context, node string, groups []string) []raftguard.Data {
 	answering, giveUp := context.WithCancel(ctx)
 	defer giveUp()
-	kinds := make([]dataKind, len(groups))
+	kinds := make([]raftguard.Data, len(groups))
 	var calls errgroup.Group
 	calls.SetLimit(maxQueries)
 	for g, group := range groups {
@@ -59,7 +46,7 @@ func (ask dataQuery) surveyNode(ctx context.Context, node string, groups []strin
 		}
 		calls.Go(func() error {
 			kinds[g] = ask(ctx, node, group)
-			if kinds[g] == unknownData {
+			if kinds[g] == raftguard.Unknown {
 				giveUp()
 			}
 			return nil

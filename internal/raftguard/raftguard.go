@@ -1,0 +1,75 @@
+// Package raftguard declares how package server keeps a Raft group from beginning a second time.
+//
+// Package server passes values with these interfaces as raft.Config.Storage and raft.HostConfig.Transport.
+// Package raft finds them by type assertions, so its exported names need not mention them.
+package raftguard
+
+import (
+	"context"
+
+	"github.com/parley-go/parley/transport"
+)
+
+// A Storage decides whether its node may help to start the group. The node calls it with its lock held.
+type Storage interface {
+	// NewGroupObstacle returns why a node with an empty log must wait, or "".
+	NewGroupObstacle() string
+	// RestoreObstacle returns why a node that has only a backup must wait, or "".
+	RestoreObstacle() string
+}
+
+// A BuiltInStorage belongs to a group that every server has: "state" or "lease".
+type BuiltInStorage interface {
+	Storage
+	// SetQueries is called once, before the node starts.
+	SetQueries(Queries)
+	// NoNodeHasData returns raft.Status.NoNodeHasData for a node that is empty itself.
+	NoNodeHasData() bool
+}
+
+// An AddedStorage belongs to a group from server.Server.StartGroup, and ends with its node.
+type AddedStorage interface {
+	Storage
+	// NodeClosed is called when the node no longer uses the storage, possibly more than once.
+	NodeClosed()
+}
+
+// A Host looks after all groups of a raft.Host. It wraps the transport only to reach raft.NewHost.
+type Host interface {
+	// Unguarded returns the transport to use.
+	Unguarded() transport.Transport
+	// HasLog reports whether the disk may have data of a group that the host does not run.
+	HasLog(group string) bool
+	// WatchEmptyGroup is called for a node that starts with an EmptyLog or with OnlyBackup.
+	WatchEmptyGroup(group string, own Data) Watch
+}
+
+// A Watch connects a node that has started without committed entries to its Host.
+type Watch struct {
+	// IsNew returns raft.Status.NewGroup, which may be undecided for a moment after the start.
+	IsNew func() (isNew, decided bool)
+	// Stop is called when the node closes, possibly more than once.
+	Stop func(own Data)
+}
+
+// Queries are what a guard can ask a node. They take the lock of the node.
+type Queries struct {
+	// Data asks a node, which may be this one, what it has of any group. Neither node has to be a member.
+	Data func(ctx context.Context, node, group string) Data
+	// IsFounder reports whether the node has applied entry 1 since its start, and whether that entry
+	// registers its disk. The disk is then as old as the group.
+	IsFounder func() bool
+}
+
+// Data says what a node has of a group.
+type Data int
+
+// The values of Data.
+const (
+	Unknown    Data = iota // the node has not answered
+	NoLog                  // it does not run the group, and has no log of it
+	ClosedLog              // it does not run the group, but has a log of it
+	EmptyLog               // it runs the group, and has no committed entry
+	OnlyBackup             // it runs the group, and has committed nothing after a restored backup
+	Committed              // it runs the group, and has committed entries
+)
