@@ -81,3 +81,22 @@ func TestOnlyAStuckLeaderLetsOthersCampaignFirst(t *testing.T) {
 		require.Equal(t, stuck, s.NextTick()-s.now > 2*s.config.Election)
 	}
 }
+
+func TestLeaderIsStuckOnlyIfNoMajorityMakesProgress(t *testing.T) {
+	for _, answerOfC := range []Message{{Kind: MsgHeartbeatReply}, {Kind: MsgConfirmReply}} {
+		s := startConfirmingLeader(t)
+		answerOfC.From, answerOfC.Term = "c", s.term
+		answerOfC.Index, answerOfC.Hint = s.LastIndex(), s.LastIndex()
+		for end := s.now + 6*s.config.Election; s.now < end; {
+			s.nextHeartbeat()
+			s.receive(Message{Kind: MsgConfirmReply, From: "b", Term: s.term})
+			s.receive(answerOfC)
+		}
+		require.Equal(t, Leader, s.role)
+		if answerOfC.Kind == MsgHeartbeatReply {
+			require.Empty(t, s.StuckReason())
+		} else {
+			require.Contains(t, s.StuckReason(), "replication to b, c is stuck")
+		}
+	}
+}

@@ -370,3 +370,15 @@ func TestSection4_2_JoiningNodeStartsNoElection(t *testing.T) {
 	s.passElectionTimeout()
 	require.Equal(t, PreCandidate, s.role)
 }
+
+// Only its Config shows that the node was a member.
+func TestFirstVoterKnowsOfItsRemovalFromASnapshot(t *testing.T) {
+	info := newTestNode(t, 4, 1).SnapshotInfo(1)
+	info.Index, info.Membership = 9, Membership{Voters: []string{"b", "c"}}
+	config := testConfig
+	config.Voters = abc
+	s := startTestNode(t, config, State{Hard: HardState{Term: 4}, Snapshot: info})
+	require.False(t, s.Removed())
+	s.Tick(s.now + removalTimeout*config.Election)
+	require.True(t, s.Removed())
+}
