@@ -273,8 +273,9 @@ func (a *Adaptive) recordCall(now, start int64, o Outcome, clientGone bool) {
 	s := sample{
 		now: time.Duration(now), latency: a.latencySum / time.Duration(max(1, a.successes)),
 		successes: a.successes, overloads: a.overloads, maxInUse: a.maxInUse,
-		lateAnswers: a.hangUps.endWindow(a.successes),
+		hangUps: a.hangUps,
 	}
+	a.hangUps.beginWindow()
 	a.limit = min(max(a.controller.nextLimit(a.limit, s), float64(a.config.Min)), float64(a.config.Max))
 	a.stats.Overloads += uint64(a.overloads)
 	a.stats.Latency = s.latency

@@ -97,8 +97,8 @@ func (a *Adaptive) releaseSlot(c *caller, now int64) {
 	a.forgetIfIdle(c)
 	for a.inUse < int(a.limit) && a.waiting > 0 {
 		w := a.nextCaller().queue.first
-		if a.isRefused(w, now) {
-			a.shed(w)
+		if err := a.refusal(w, now); err != nil {
+			a.shed(w, err)
 			continue
 		}
 		a.takeSlot(w.caller) // before removeWaiter, which forgets callers without calls
@@ -108,15 +108,15 @@ func (a *Adaptive) releaseSlot(c *caller, now int64) {
 	}
 }
 
-// isRefused applies the rule for a lasting overload to a waiter whose turn has come.
-func (a *Adaptive) isRefused(w *waiter, now int64) bool {
+// refusal applies the rule for a lasting overload to a waiter whose turn has come.
+func (a *Adaptive) refusal(w *waiter, now int64) error {
 	if a.overload.isIdle(now) {
-		return false
+		return nil
 	}
 	if now >= a.drainingUntil {
 		a.overload.recordWait(now, a.oldestWaiter())
 	}
-	return a.overload.refuses(now, w)
+	return a.overload.refusal(now, w)
 }
 
 func (a *Adaptive) oldestWaiter() *waiter {
@@ -153,14 +153,14 @@ func (a *Adaptive) shedFor(c *caller) bool {
 	if longest == nil {
 		return false
 	}
-	a.shed(longest.queue.last)
+	a.shed(longest.queue.last, ErrShed)
 	return true
 }
 
-func (a *Adaptive) shed(w *waiter) {
+func (a *Adaptive) shed(w *waiter, err error) {
 	a.removeWaiter(w)
 	a.stats.Shed++
-	w.answer <- ErrShed
+	w.answer <- err
 }
 
 // removeWaiter takes w out of its queue. It returns false if w has been answered.

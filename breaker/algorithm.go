@@ -52,9 +52,7 @@ type sample struct {
 	successes int           // calls that began in the window and succeeded
 	overloads int           // calls that began in the window and failed
 	maxInUse  int           // the most calls that ran at the same time
-
-	// lateAnswers is the time that answers take if most callers hang up after about that time, or 0.
-	lateAnswers time.Duration
+	hangUps   hangUps       // they count among the successes
 }
 
 // overloadRate returns the share of the calls that failed.
@@ -77,8 +75,10 @@ func (s sample) isIdle(limit float64) bool { return float64(s.maxInUse) < limit/
 // calls faster, the service itself has become slower. The current latency then becomes the
 // baseline.
 //
-// Gradient also halves the limit if answers have become slower, and most callers cancel their calls
-// after about the time that an answer takes. That is how an HTTP server sees timeouts.
+// An HTTP server sees the timeout of a client only as a cancelled call. So Gradient also halves a
+// full limit if answers have become slower, and most calls are cancelled after about the time that
+// an answer takes. It restores the limit if that does not help. Calls of 10 s or more do not count,
+// because they may be long polls. MaxLatency works without these conditions.
 //
 // The algorithm follows Netflix's concurrency-limits and Envoy's adaptive concurrency
 // filter. The measurement follows BBR (ACM Queue 14(5), 2016).
@@ -115,10 +115,7 @@ type gradient struct {
 	config     Gradient
 	baseline   float64       // the mean latency without a queue, in nanoseconds; 0 until a window has one
 	measuredAt time.Duration // when the baseline was measured
-	// unloadedLatency is the lowest baseline since the limit was last idle. Callers that hang up can
-	// raise the baseline to their timeout, but not this value.
-	unloadedLatency float64
-	hangUpLimit     float64 // the limit of the last window if hang-ups have halved it, or 0
+	hangUps    hangUpControl
 
 	// The first window gives a first baseline. If the service had a queue already, that
 	// baseline is too high. baselineHadQueue detects this when the limit grows.
@@ -139,8 +136,6 @@ const (
 	// If calls queue in the service, halving the limit lowers the latency to latencyDrop times
 	// its earlier value, or less.
 	latencyDrop = 0.75
-	// Answers that take more than slowAnswers times as long as without load can be why callers hang up.
-	slowAnswers = 1.5
 )
 
 func (g *gradient) nextLimit(limit float64, s sample) float64 {
@@ -168,10 +163,10 @@ func (g *gradient) followBaseline(limit float64, s sample) float64 {
 	latency := float64(s.latency)
 	idle := s.isIdle(limit)
 	valid := g.baseline > 0 && s.now-g.measuredAt < g.config.Remeasure
-	if g.hangUpsHideQueue(limit, s) {
+	if next, decides := g.hangUps.nextLimit(limit, g.baseline, s); decides {
 		g.slowGrowth = true
-		g.setBaseline(g.unloadedLatency, s.now)
-		return limit / 2
+		g.setBaseline(g.hangUps.unloadedLatency, s.now)
+		return next
 	}
 	if g.limitBeforeShrink > 0 && g.noQueue(limit, latency) {
 		restored := min(g.limitBeforeShrink, 2*g.lastLimit)
@@ -211,23 +206,6 @@ func (g *gradient) followBaseline(limit float64, s sample) float64 {
 		return g.uncappedLimit
 	}
 	return limit*latencyCut*overloadCut + math.Sqrt(limit)
-}
-
-// hangUpsHideQueue reports whether the latency is only the timeout of the callers. It then does not
-// fall with the limit, so noQueue would take it for the baseline.
-func (g *gradient) hangUpsHideQueue(limit float64, s sample) bool {
-	atMin := limit == g.hangUpLimit // halving has not changed the limit, so the service itself is slow
-	if g.baseline == 0 || atMin || s.isIdle(limit) && s.lateAnswers == 0 {
-		g.unloadedLatency = float64(s.latency)
-	} else {
-		g.unloadedLatency = min(g.unloadedLatency, g.baseline)
-	}
-	if float64(s.lateAnswers) <= slowAnswers*g.unloadedLatency {
-		g.hangUpLimit = 0
-		return false
-	}
-	g.hangUpLimit = limit
-	return true
 }
 
 func (g *gradient) setBaseline(latency float64, now time.Duration) {

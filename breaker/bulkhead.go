@@ -56,8 +56,8 @@ type Class struct {
 // Calls above the limit wait in the order of their arrival, until their context ends.
 // If the queue is full, a new call replaces the newest waiting call of a lower
 // priority, which gets ErrShed. If there is none, the new call gets ErrFull. During a
-// lasting overload, a call of any priority gets ErrShed if it has waited for more than half
-// of its time. See Overload in the package comment.
+// lasting overload, a call gets ErrShed if it has waited for more than half of its time, and
+// calls of its own priority have missed their deadlines. See Overload in the package comment.
 //
 // A call with a large weight waits at the head of the queue until there is room for all
 // of it. Later calls wait behind it, even if there would be room for them.
@@ -75,7 +75,7 @@ type Bulkhead struct {
 	arrivals   uint64        // orders the waiters of all queues
 	stats      BulkheadStats // only the totals
 
-	overload overloadWatch
+	overloads [priorities]overloadWatch // so that late calls of one priority shed no calls of another
 }
 
 // NewBulkhead returns a Bulkhead. If a field of config is invalid, it returns an error
@@ -93,7 +93,11 @@ func NewBulkhead(config BulkheadConfig) (*Bulkhead, error) {
 	if err := check.Err(); err != nil {
 		return nil, err
 	}
-	b := &Bulkhead{limit: c.Concurrent, maxWaiting: c.Waiting, overload: overloadWatch{start: time.Now()}}
+	b := &Bulkhead{limit: c.Concurrent, maxWaiting: c.Waiting}
+	start := time.Now()
+	for i := range b.overloads {
+		b.overloads[i].start = start
+	}
 	b.defaultClass = class{b, Class{Weight: 1}}
 	return b, nil
 }
@@ -137,7 +141,7 @@ func (c *class) Acquire(ctx context.Context) (Permit, error) {
 		if err != nil {
 			return Permit{}, err
 		}
-		return Permit{owner: b.overload.follow(ctx, w, c)}, nil
+		return Permit{owner: w.overload.follow(ctx, w, c)}, nil
 	}
 	return Permit{owner: c}, nil
 }
@@ -171,7 +175,8 @@ func (b *Bulkhead) addWaiter(c *class, timeout time.Duration) (*waiter, error) {
 		return nil, ErrFull
 	}
 	b.arrivals++
-	w := &waiter{weight: c.Weight, arrival: b.arrivals, answer: make(chan error, 1), queuedAt: b.overload.now(), timeout: timeout}
+	watch := &b.overloads[c.Priority.index()]
+	w := &waiter{weight: c.Weight, arrival: b.arrivals, answer: make(chan error, 1), overload: watch, queuedAt: watch.now(), timeout: timeout}
 	b.queues[c.Priority.index()].push(w)
 	b.waiting++
 	b.stats.Waited++
@@ -195,7 +200,7 @@ func (b *Bulkhead) wait(ctx context.Context, w *waiter) error {
 		b.inUse -= w.weight
 	}
 	b.stats.GaveUp++
-	b.overload.recordGaveUp(w)
+	w.overload.recordGaveUp(w)
 	b.admitWaiters() // there may be room for the calls behind w
 	return contextEnded(ctx)
 }
@@ -214,17 +219,17 @@ func (b *Bulkhead) removeWaiter(w *waiter) bool {
 func (b *Bulkhead) shedBelow(p Priority) bool {
 	for i := range p.index() {
 		if w := b.queues[i].last; w != nil {
-			b.shed(w)
+			b.shed(w, ErrShed)
 			return true
 		}
 	}
 	return false
 }
 
-func (b *Bulkhead) shed(w *waiter) {
+func (b *Bulkhead) shed(w *waiter, err error) {
 	b.removeWaiter(w)
 	b.stats.Shed++
-	w.answer <- ErrShed
+	w.answer <- err
 }
 
 // oldestWaiter returns the waiter that arrived first, or nil.
@@ -245,10 +250,10 @@ func (b *Bulkhead) admitWaiters() {
 		if w.weight > b.limit-b.inUse {
 			return
 		}
-		now := b.overload.now()
-		b.overload.recordWait(now, w)
-		if b.overload.refuses(now, w) {
-			b.shed(w)
+		now := w.overload.now()
+		w.overload.recordWait(now, w)
+		if err := w.overload.refusal(now, w); err != nil {
+			b.shed(w, err)
 			continue
 		}
 		w.start = now

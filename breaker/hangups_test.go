@@ -55,12 +55,35 @@ func TestAdaptiveShedsWhileClientsHangUp(t *testing.T) {
 				defer func() { <-workers }()
 				if !workFor(r.Context(), 200*time.Millisecond) {
 					w.WriteHeader(status)
+					w.Write(make([]byte, 5000))
 				}
 			}))
 			sendRequests(h, 30, 5, 600*time.Millisecond)
 			require.Greater(t, sendRequests(h, 157, 40, 600*time.Millisecond), 40*60*7/10, "status %d", status)
 		})
 	}
+}
+
+func TestHandlerThatReturnsAtItsDeadlineHasMissedIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBulkhead(t, breaker.BulkheadConfig{Concurrent: 2})
+		h := breaker.Middleware(b, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { workFor(r.Context(), 100*time.Millisecond) }))
+		sendRequests(http.TimeoutHandler(h, time.Second, ""), 47, 6, time.Hour)
+		require.Positive(t, b.Stats().Shed)
+	})
+}
+
+func TestSlowerServiceKeepsItsLimitWhileMostClientsHangUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newAdaptive(t, breaker.AdaptiveConfig{Initial: 200})
+		taking := func(d time.Duration) http.Handler {
+			return breaker.Middleware(a, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { workFor(r.Context(), d) }))
+		}
+		sendRequests(taking(300*time.Millisecond), 40, 3, time.Second)
+		go sendRequests(taking(1100*time.Millisecond), 30, 19, time.Second)
+		require.Equal(t, 200, sendRequests(taking(1100*time.Millisecond), 10, 20, time.Minute))
+		require.Equal(t, 200, a.Stats().Limit)
+	})
 }
 
 func TestLongPollsDoNotLowerTheLimit(t *testing.T) {

@@ -164,7 +164,7 @@ func serve(w http.ResponseWriter, r *http.Request, next http.Handler, p Permit) 
 			p.Report(Canceled)
 		default:
 			outcome, err := p.classifyResponse(r.Context(), status, status)
-			if outcome == Success && !p.endsWithAnswer() && !recorder.IsStream() && clientGone() {
+			if outcome == Success && !p.endsWithAnswer() && cameTooLate(r.Context(), recorder) {
 				err = errClientGone
 			}
 			p.release(outcome, err)
@@ -182,6 +182,16 @@ func serve(w http.ResponseWriter, r *http.Request, next http.Handler, p Permit) 
 	next.ServeHTTP(recorder, r)
 	returned = true
 	report()
+}
+
+// cameTooLate reports whether a handler has returned after its client had gone, or after its deadline
+// without an answer.
+func cameTooLate(ctx context.Context, recorder *httpwrap.StatusWriter) bool {
+	err := ctx.Err()
+	if errors.Is(err, context.Canceled) {
+		return !recorder.IsStream()
+	}
+	return err != nil && !recorder.HasAnswered()
 }
 
 // writeRejection answers a request that the guard has rejected.

@@ -33,12 +33,27 @@ func (o *overloadWatch) isIdle(now int64) bool {
 	return o.rule.IsIdle(now)
 }
 
-// refuses reports whether a waiter has to be shed when its turn has come.
-func (o *overloadWatch) refuses(now int64, w *waiter) bool {
+// refusal returns an error if a waiter has to be shed when its turn has come.
+func (o *overloadWatch) refusal(now int64, w *waiter) error {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.rule.Refuses(now, w.callAt(now))
+	if call := w.callAt(now); o.rule.Refuses(now, call) {
+		return &overloadError{timeLeft: max(1, call.Timeout-call.Wait)}
+	}
+	return nil
 }
+
+// An overloadError is the ErrShed of the rule for a lasting overload.
+type overloadError struct{ timeLeft time.Duration }
+
+func (e *overloadError) Error() string {
+	return ErrShed.Error() + ": overloaded, and the call has waited for more than half of its time"
+}
+
+func (e *overloadError) Unwrap() error { return ErrShed }
+
+// RetryAfter lets package retry make its next attempt when this one would have timed out.
+func (e *overloadError) RetryAfter() time.Duration { return e.timeLeft }
 
 // recordGaveUp records that the context of a call has ended before the call did. That is a miss if it
 // happened at about the deadline. A remote caller cancels its call a little earlier, and a function
@@ -83,7 +98,7 @@ type delayedCall struct {
 
 // release implements permitOwner.
 func (c *delayedCall) release(start int64, o Outcome, err error) {
-	if o != Success && c.ctx.Err() != nil {
+	if (o != Success || err == errClientGone) && c.ctx.Err() != nil {
 		c.watch.recordGaveUp(c.waiter)
 	} else {
 		c.watch.recordEnd(c.waiter)

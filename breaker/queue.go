@@ -16,7 +16,8 @@ type waiter struct {
 	timeout  time.Duration // the time that it had left then; 0 without a deadline
 	start    int64         // when the call was let in; valid after the answer
 
-	weight int // for a Bulkhead
+	weight   int            // for a Bulkhead, like the field below
+	overload *overloadWatch // that of its priority
 
 	caller  *caller       // for an Adaptive, like the field below
 	maxWait time.Duration // how long the call may wait

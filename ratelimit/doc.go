@@ -54,7 +54,7 @@
 // If callers keep coming faster than the limit, the queue of Wait grows until each caller gets its
 // token with no time left for its call. Limiter, Keyed and Leaky prevent that with one rule.
 //
-// A queue is overloaded if it has been too long for some callers during a whole timeout, and no
+// A queue is overloaded if it is too long for callers again and again for over a timeout, and no
 // wait in that time was shorter than half of a timeout. Wait then returns a [LimitedError] to
 // callers that would wait for more than half of their time. Callers with a longer timeout or without
 // a deadline keep waiting in order. The AttemptTimeout of package retry counts as a deadline.

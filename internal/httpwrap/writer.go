@@ -71,7 +71,10 @@ func (w *StatusWriter) Status() int {
 	return w.status
 }
 
-// IsStream reports whether the client has got its answer while the handler was running.
+// HasAnswered reports whether the handler has written a status or a body.
+func (w *StatusWriter) HasAnswered() bool { return w.status != 0 }
+
+// IsStream reports whether the handler has flushed or taken over the connection.
 func (w *StatusWriter) IsStream() bool { return w.isStream }
 
 // WriteHeader implements http.ResponseWriter. Of several statuses, the first that is
@@ -111,6 +114,7 @@ func (w *StatusWriter) ReadFrom(r io.Reader) (int64, error) {
 func (w *StatusWriter) FlushError() error {
 	err := w.Writer.FlushError()
 	if err == nil {
+		w.isStream = true
 		w.beginStream()
 	}
 	return err
@@ -123,6 +127,7 @@ func (w *StatusWriter) Flush() { _ = w.FlushError() }
 func (w *StatusWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	conn, buffered, err := w.Writer.Hijack()
 	if err == nil {
+		w.isStream = true
 		w.beginStream()
 	}
 	return conn, buffered, err
@@ -130,7 +135,6 @@ func (w *StatusWriter) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 
 func (w *StatusWriter) beginStream() {
 	w.status = w.Status()
-	w.isStream = true
 	if onStream := w.OnStream; onStream != nil {
 		w.OnStream = nil
 		onStream()

@@ -184,6 +184,45 @@ func TestWorkersSucceedBesideCallersWithLessTime(t *testing.T) {
 	})
 }
 
+func TestWorkersSucceedBesideRareMisses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limiter := must(ratelimit.New(ratelimit.Per(20, time.Second), 10))
+		var workers, others tally
+		workers.startWorkers(limited(limiter.Wait))
+		time.Sleep(time.Second)
+		others.offer(12, 2*time.Second, time.Second, func(ctx context.Context) error { return limiter.WaitN(ctx, 10) })
+		workers.Wait()
+		require.EqualValues(t, 12, others.failed.Load())
+		require.Zero(t, workers.failed.Load())
+	})
+}
+
+func TestAttemptThatIsShedIsRetried(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := guarded(must(breaker.NewBulkhead(breaker.BulkheadConfig{Concurrent: 2, Waiting: 1000})))
+		var burst tally
+		burst.offer(120, 25*ms, time.Hour, func(ctx context.Context) error {
+			return retry.Run(ctx, retry.Policy{Attempts: 30, AttemptTimeout: time.Second}, f)
+		})
+		burst.Wait()
+		require.Zero(t, burst.failed.Load())
+	})
+}
+
+func TestLateCallsShedNoCallsOfAnotherPriority(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := must(breaker.NewBulkhead(breaker.BulkheadConfig{Concurrent: 2}))
+		var flood, urgent tally
+		defer flood.Wait()
+		flood.Go(func() { flood.offer(800, 13*ms, time.Second, guarded(b)) })
+		urgent.offer(100, 97*ms, 1010*ms, func(ctx context.Context) error {
+			return breaker.Run(ctx, b.For(breaker.Class{Priority: breaker.High}), func(context.Context) error { return nil })
+		})
+		urgent.Wait()
+		require.Zero(t, urgent.failed.Load())
+	})
+}
+
 func TestWorkersRecoverFromAnOverload(t *testing.T) {
 	eachQueue(t, func(t *testing.T, f call) {
 		var workers, others tally
@@ -226,7 +265,9 @@ func TestTimeoutOfAnAttemptEndsWithItsAnswer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		attempt, release, err := retry.Open(t.Context(), retry.Policy{AttemptTimeout: time.Second}, func(ctx context.Context) (context.Context, error) {
 			require.Equal(t, time.Second, overload.TimeLeft(ctx))
-			require.Zero(t, overload.TimeLeft(context.WithoutCancel(ctx)))
+			detached, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Minute)
+			defer cancel()
+			require.Equal(t, time.Minute, overload.TimeLeft(detached))
 			return ctx, nil
 		})
 		require.NoError(t, err)

@@ -3,7 +3,7 @@
 // If more calls come than a queue lets through, it grows until each call reaches its head with no
 // time left. The rate limits, Bulkhead and Adaptive prevent that with one rule:
 //
-//  1. A queue is overloaded if calls have missed their deadlines in it for a whole timeout, and every
+//  1. A queue is overloaded if calls keep missing their deadlines in it for over a timeout, and every
 //     call in that time has waited for more than half of a timeout. A burst does not meet the second
 //     condition, and workers whose calls succeed do not meet the first.
 //  2. The queue then sheds: it refuses calls that wait for more than half of their own time. Calls that
@@ -50,6 +50,7 @@ type Rule struct {
 
 	score               int // misses raise it, and calls that end in time lower it
 	firstMiss, lastMiss int64
+	missedWait          time.Duration // the wait of the last miss, up to its timeout
 
 	hasShed           bool
 	shedSince         int64
@@ -66,7 +67,7 @@ func (r *Rule) Missed(now int64, c Call) {
 		return
 	}
 	r.recordCall(now)
-	isShorter := c.Timeout < r.timeout-r.timeout/16
+	isShorter := c.Timeout < r.timeout-r.margin()
 	if isShorter && (r.hasShedRecently(now) || r.isWithin(2, r.lastMiss, now)) {
 		return // it does not show that the queue is too long for the calls with more time
 	}
@@ -81,6 +82,7 @@ func (r *Rule) Missed(now int64, c Call) {
 		r.firstMiss = now
 	}
 	r.lastMiss = now
+	r.missedWait = min(c.Wait, c.Timeout)
 	r.score = min(fullScore, r.score+missWeight)
 	isLasting := r.hasShedRecently(now) || !r.isWithin(1, r.firstMiss, now)
 	if r.score == fullScore && isLasting {
@@ -96,7 +98,7 @@ func (r *Rule) RecordWait(now int64, wait time.Duration) {
 	r.recordCall(now)
 	switch {
 	case r.isShedding(now), wait > r.timeout/2:
-	case r.hasShed && wait > r.timeout/16: // the shedding may be what has shortened the queue
+	case r.hasShed && wait > r.margin(): // the shedding may be what has shortened the queue
 		r.score = 0
 	default:
 		*r = Rule{}
@@ -115,6 +117,9 @@ func (r *Rule) Refuses(now int64, c Call) bool {
 // of three quarters of the timeout therefore renews the shedding, up to three times.
 func (r *Rule) Admits(now int64, c Call) bool {
 	r.RecordWait(now, c.Wait)
+	if hasRoom := c.Wait < r.missedWait-r.missedWait/8; hasRoom && !r.isWithin(1, r.lastMiss, now) {
+		r.score = 0 // the misses were those of a burst
+	}
 	wasSlight := r.admitted > slightRatio*r.refused && !r.isShedding(now)
 	if wasSlight && r.renewals < maxRenewals && c.Wait > r.timeout-r.timeout/4 {
 		r.beginShedding(now, r.renewals+1)
@@ -148,7 +153,10 @@ func (r *Rule) hasShedRecently(now int64) bool {
 
 // covers reports whether the call has no more time than those that missed their deadlines. Calls with
 // the same timeout differ a little in the time that they have left.
-func (r *Rule) covers(c Call) bool { return c.Timeout-r.timeout <= r.timeout/16 }
+func (r *Rule) covers(c Call) bool { return c.Timeout-r.timeout <= r.margin() }
+
+// margin is a time that is negligible beside the timeout.
+func (r *Rule) margin() time.Duration { return r.timeout / 16 }
 
 // isWithin reports whether at most n timeouts have passed since a time.
 func (r *Rule) isWithin(n, since, now int64) bool { return time.Duration((now-since)/n) <= r.timeout }

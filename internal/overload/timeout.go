@@ -8,6 +8,7 @@ import (
 // An Attempt is a context with a timeout that its method Deadline does not report, because the
 // timeout is stopped when the answer begins.
 type Attempt interface {
+	Done() <-chan struct{}
 	// TimeLeft is like the function TimeLeft, and includes that timeout.
 	TimeLeft() time.Duration
 }
@@ -18,7 +19,8 @@ type AttemptKey struct{}
 // TimeLeft returns the time until ctx times out, which is at least 1 ns. It returns 0 if ctx has no timeout.
 func TimeLeft(ctx context.Context) time.Duration {
 	var left time.Duration
-	if attempt, ok := ctx.Value(AttemptKey{}).(Attempt); ok && ctx.Done() != nil { // nil after WithoutCancel
+	// A context with another channel may be detached from the attempt, by context.WithoutCancel.
+	if attempt, ok := ctx.Value(AttemptKey{}).(Attempt); ok && ctx.Done() == attempt.Done() {
 		left = attempt.TimeLeft()
 	}
 	if deadline, ok := ctx.Deadline(); ok {
