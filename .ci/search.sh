@@ -31,6 +31,7 @@ step_seeds() {
 	SIM_SEED=501 SIM_SEEDS=1500 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestServiceKeepsTheRules$'
 	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./service -run '^TestStockSurvivesFaults$'
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./regions -all
+	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./overload
 	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500
 	go test -count=1 -timeout 1h ./pubsub/internal/group -group.seeds 10000
 	SIM_SEEDS=500 go -C pubsub/kafka test -count=1 -timeout 1h . -run '^Test(Churn|NoOwner|Memory)' -backlog 1000000

@@ -1,0 +1,13 @@
+// Package overload checks the promise of docs/guarantees.md on overload.
+//
+// A cell is one guard or guarded store with a capacity, a load, a timeout and a kind of callers. It
+// runs in virtual time, and its callers do not wait for each other. The load is above the capacity for
+// a while, and then half of the capacity. TestDrawnCells draws the cells from seeds, and runs a sample
+// by default:
+//
+//	SIM_SEEDS=1000 go test ./overload -timeout 1h -run Drawn
+//	SIM_SEED=365 SIM_SEEDS=1 go test ./overload -v -run Drawn
+//
+// A seed fixes the cell and the times of its calls, but not the jitter of retries or the order of
+// goroutines. The settings that the manual teaches are in settings_test.go.
+package overload

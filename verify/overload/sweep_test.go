@@ -1,0 +1,147 @@
+package overload
+
+import (
+	"cmp"
+	"math"
+	"math/rand/v2"
+	"os"
+	"runtime"
+	"runtime/debug"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/internal/openloop"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// TestMain saves processor time, because virtual time has little work for a second thread.
+func TestMain(m *testing.M) {
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(400)
+	m.Run()
+}
+
+// A starter builds a guarded service for a cell.
+type starter func(c cell) call
+
+// A subject is a row of the sweep.
+type subject struct {
+	name      string
+	start     starter
+	store     store // in place of start
+	unbounded bool  // its queue has no length to set, so callers need a deadline
+	retries   bool  // start adds the retries itself
+	several   bool  // several guards can share the bottleneck
+	cost      int   // the processor time of a write to a store, in refused calls
+}
+
+var subjects = []subject{
+	{name: "limiter", start: limited(cell.limiter, limitWait), unbounded: true},
+	{name: "limiter-http", start: limited(cell.limiter, limitHTTP), unbounded: true, retries: true},
+	{name: "limiter-grpc", start: limited(cell.limiter, limitGRPC), unbounded: true},
+	{name: "keyed", start: limited(cell.keyed, keyedWait), unbounded: true},
+	{name: "keyed-middleware", start: limited(cell.keyed, keyedMiddleware), retries: true},
+	{name: "keyed-grpc-server", start: limited(cell.keyed, keyedGRPCServer)},
+	{name: "leaky", start: limited(cell.leaky, limitWait)},
+	{name: "leaky-http", start: limited(cell.leaky, limitHTTP), retries: true},
+	{name: "leaky-grpc", start: limited(cell.leaky, limitGRPC)},
+	{name: "bulkhead", start: pooled(cell.bulkhead, guardRun)},
+	{name: "bulkhead-http", start: pooled(cell.bulkhead, guardHTTP), retries: true},
+	{name: "bulkhead-middleware", start: pooled(inHandler(cell.bulkhead), guardMiddleware), retries: true},
+	{name: "bulkhead-grpc", start: pooled(cell.bulkhead, guardGRPC)},
+	{name: "bulkhead-grpc-server", start: pooled(cell.bulkhead, guardGRPCServer)},
+	{name: "adaptive", start: pooled(cell.adaptive, guardRun), several: true},
+	{name: "adaptive-http", start: pooled(cell.adaptive, guardHTTP), several: true, retries: true},
+	{name: "adaptive-middleware", start: pooled(inHandler(cell.adaptive), guardMiddleware), several: true, retries: true},
+	{name: "adaptive-grpc", start: pooled(cell.adaptive, guardGRPC), several: true},
+	{name: "adaptive-grpc-server", start: pooled(cell.adaptive, guardGRPCServer), several: true},
+	{name: "raft-apply", store: raftApply, several: true, cost: 10},
+	{name: "raft-disk", store: raftDisk, several: true, cost: 10},
+	{name: "server", store: startServers, several: true, cost: 15},
+	{name: "quorum", store: startQuorum, several: true, cost: 15},
+	{name: "replicate", store: startReplicate, several: true, cost: 10},
+	{name: "pbft", store: startPBFT, several: true, cost: 50},
+}
+
+func TestDrawnCells(t *testing.T) {
+	for _, seed := range seeds(t, 2*len(subjects)) {
+		s := subjects[seed%uint64(len(subjects))]
+		runCell(t, s, drawCell(seed, s))
+	}
+}
+
+// Guards in front of one bottleneck can take each other's queue for the normal latency, a little more each minute.
+func TestFifteenMinutesOfOverload(t *testing.T) {
+	c := cell{seed: 1, capacity: 30, load: 2, timeout: 5 * time.Second, workers: 1, guards: 3, callers: onlyCancel, long: true}
+	runCell(t, subject{name: "server", store: startServers}, c)
+}
+
+// This shows that the load reaches the bottleneck of each store, and that the checks notice a collapse.
+func TestStoresCollapseWithoutAGuard(t *testing.T) {
+	c := cell{seed: 1, capacity: 30, load: 2, timeout: time.Second, workers: 1, callers: withDeadline}
+	for name, start := range map[string]store{"raft-apply": raftApply, "raft-disk": raftDisk, "quorum": startQuorum, "replicate": startReplicate} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, sim.Config{Seed: c.seed}, func(w *sim.World) {
+				results := c.offer(subject{}, openloop.Spread(c.seed, start(w, c)))
+				require.Contains(w.T(), c.check(w.T(), results), "low goodput")
+			})
+		})
+	}
+}
+
+// seeds returns those that SIM_SEED and SIM_SEEDS select.
+func seeds(t *testing.T, byDefault int) (list []uint64) {
+	first, err := strconv.ParseUint(cmp.Or(os.Getenv("SIM_SEED"), "1"), 10, 63)
+	require.NoError(t, err, "SIM_SEED")
+	count, err := strconv.ParseUint(cmp.Or(os.Getenv("SIM_SEEDS"), strconv.Itoa(byDefault)), 10, 30)
+	require.NoError(t, err, "SIM_SEEDS")
+	for i := range count {
+		list = append(list, first+i)
+	}
+	return list
+}
+
+// drawCell returns a cell within the conditions of the promise. The more processor time a cell
+// needs, the more rarely it is drawn.
+func drawCell(seed uint64, s subject) cell {
+	const cheap = 20_000 // in refused calls
+	random := rand.New(rand.NewPCG(seed, 0))
+	for {
+		c := drawAnyCell(random, s)
+		c.seed = seed
+		cost := float64(c.callsIn(c.timeline().relieved)) * (c.load + float64(s.cost))
+		if c.alone() <= c.timeout/4 && random.Float64() < math.Pow(cheap/cost, 1.5) {
+			return c
+		}
+	}
+}
+
+func drawAnyCell(random *rand.Rand, s subject) cell {
+	c := cell{
+		capacity: int(drawBetween(random, 20, 2000)),
+		load:     min(drawBetween(random, 1.1, 20), 10),
+		timeout:  time.Duration(drawBetween(random, 200, 10_000)) * ms,
+		guards:   1,
+		callers:  []callers{withDeadline, onlyCancel, withRetries}[random.IntN(3)],
+		cold:     random.IntN(3) == 0,
+		long:     random.IntN(10) == 0,
+		large:    random.IntN(2) == 0,
+	}
+	most := max(c.callsIn(c.timeout/4), 1)
+	c.workers = min(int(drawBetween(random, 1, 2*float64(most))), most)
+	if s.several {
+		c.guards += random.IntN(5)
+	}
+	if s.unbounded && c.callers == onlyCancel {
+		c.callers = withDeadline
+	}
+	return c
+}
+
+// drawBetween draws evenly among the orders of magnitude.
+func drawBetween(random *rand.Rand, low, high float64) float64 {
+	return low * math.Pow(high/low, random.Float64())
+}
