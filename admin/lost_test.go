@@ -101,15 +101,38 @@ func TestPartsReportAWriteThatNeverEnds(t *testing.T) {
 				require.NoError(t, part.write(t.Context()))
 				time.Sleep(time.Second)
 				w.SetDisk("a", sim.DiskFaults{Stalled: true})
-				ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
+				ctx, cancel := context.WithTimeout(t.Context(), 4*time.Second)
 				defer cancel()
 				_ = part.write(ctx)
 				require.Empty(t, c.problems(), "a slow disk")
-				time.Sleep(2 * time.Minute)
+				time.Sleep(2 * time.Second)
 				require.Regexp(t, "^error part: .*a write to .* has made no progress", c.problems())
 				w.SetDisk("a", sim.DiskFaults{})
 				time.Sleep(time.Second)
 				require.Empty(t, c.problems())
+			})
+		})
+	}
+}
+
+func TestQueueNamesAStalledDiskWhileItsCallsHang(t *testing.T) {
+	for name, call := range map[string]func(context.Context, *pubsub.Log){
+		"a new topic": func(ctx context.Context, log *pubsub.Log) { _, _ = log.Append(ctx, "new", "", nil) },
+		"a new group, which locks its topic": func(ctx context.Context, log *pubsub.Log) {
+			go log.Append(ctx, "mail", "", nil)
+			_ = log.Consume(ctx, "mail", pubsub.Group{Name: "senders"}, func(context.Context, pubsub.Message) error { return nil })
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, sim.Config{}, func(w *sim.World) {
+				t := w.T()
+				log := closed(t, must(pubsub.OpenLog("/data", pubsub.LogConfig{Machine: w.Join("a")})))
+				must(log.Append(t.Context(), "mail", "", nil))
+				w.SetDisk("a", sim.DiskFaults{Stalled: true})
+				defer w.SetDisk("a", sim.DiskFaults{})
+				go call(t.Context(), log)
+				time.Sleep(6 * time.Second)
+				require.Regexp(t, "^error part: .*a write to .* has made no progress for 6s.*$", newClient(t, admin.Queue("part", log)).problems())
 			})
 		})
 	}

@@ -84,6 +84,8 @@ func (l *Log) createTopic(name string) (*topic, error) {
 	if err := checkFileName(l.config.Machine, "topic", name); err != nil {
 		return nil, err
 	}
+	l.creation.Step()
+	defer l.creation.End()
 	messages, err := store.OpenOrCreate(l.storeConfig(l.dir.pathOf(name, messagesDir)))
 	if err != nil {
 		return nil, fmt.Errorf("pubsub: create topic %q: %w", name, err)

@@ -145,6 +145,7 @@ func (d *disk) readSnapshot(applyBatch func([]byte) error) (err error) {
 }
 
 func (d *disk) save(records batch) error {
+	d.saving.Step() // Compact may hang with the lock
 	d.logLock <- struct{}{}
 	defer d.logLock.release()
 	defer d.saving.End()
@@ -162,7 +163,7 @@ func (d *disk) save(records batch) error {
 
 // problem says why a running Store cannot rely on its storage, or is nil.
 func (d *disk) problem() error {
-	err := cmp.Or(d.saving.Stalled("a write to the storage"), d.snapshotting.Stalled("a snapshot"), d.probe.Failure(d.storage))
+	err := cmp.Or(d.saving.WriteStalled("a write to the storage"), d.snapshotting.Stalled("a snapshot"), d.probe.Failure(d.storage))
 	if err != nil {
 		return fmt.Errorf("replicate: %w", err)
 	}

@@ -28,7 +28,10 @@ type Problem struct {
 	NotReady     bool // the node must get no requests
 	MustStay     bool // the node might not return if it stopped now
 
+	diskStalls bool // see DiskStalls
+
 	// What the problem means for Fold.
+	isOverload  bool     // the part gets more writes than it can finish
 	cutsOff     bool     // this node cannot connect to any other
 	needsPeers  bool     // the problem follows from that, although its kind need not
 	dependsOn   []string // the problem follows from the problems of these members, if they all have one

@@ -1,6 +1,7 @@
 package disk
 
 import (
+	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -9,7 +10,13 @@ import (
 // MaxStall is how long background work may wait for a disk before that is a problem.
 const MaxStall = time.Minute
 
-// Work notices a step of background work that does not end. The zero value is idle. Work is safe for
+// maxWriteStall is like MaxStall for a write for which callers wait.
+const maxWriteStall = 5 * time.Second
+
+// ErrStalled matches the errors of a Work.
+var ErrStalled = errors.New("no progress")
+
+// Work notices a step of work that does not end. The zero value is idle. Work is safe for
 // concurrent use.
 type Work struct {
 	mu    sync.Mutex
@@ -29,11 +36,16 @@ func (w *Work) set(since time.Time) {
 }
 
 // Stalled returns an error if the present step has taken longer than MaxStall. what names the work.
-func (w *Work) Stalled(what string) error {
+func (w *Work) Stalled(what string) error { return w.checkStep(what, MaxStall) }
+
+// WriteStalled is like Stalled for a write for which callers wait. Its limit is 5 s.
+func (w *Work) WriteStalled(what string) error { return w.checkStep(what, maxWriteStall) }
+
+func (w *Work) checkStep(what string, limit time.Duration) error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.since.IsZero() || time.Since(w.since) <= MaxStall {
+	if w.since.IsZero() || time.Since(w.since) <= limit {
 		return nil
 	}
-	return fmt.Errorf("%s has made no progress for %v", what, time.Since(w.since).Round(time.Second))
+	return fmt.Errorf("%s has made %w for %v", what, ErrStalled, time.Since(w.since).Round(time.Second))
 }

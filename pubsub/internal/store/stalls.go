@@ -40,7 +40,7 @@ func (s *Stalls) Err() (first error) {
 	var firstDir string
 	for store := range s.stores { // any order: a minimum
 		dir := store.config.Dir
-		err := cmp.Or(store.writing.Stalled("a write to "+dir), store.removing.Stalled("a deletion in "+dir))
+		err := cmp.Or(store.writing.WriteStalled("a write to "+dir), store.removing.Stalled("a deletion in "+dir))
 		if err != nil && (first == nil || dir < firstDir) {
 			first, firstDir = err, dir
 		}
