@@ -50,6 +50,7 @@ func (n *Node) apply(decision *core.Message) error {
 	}
 	n.archive.add(decision)
 	n.count(&n.stats.Batches, 1)
+	n.overload.RecordProgress()
 	n.count(&n.stats.Commands, len(commands))
 	n.pool.finish(decision.Number, n.pool.sessions)
 	return nil

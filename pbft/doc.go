@@ -55,6 +55,10 @@
 // [docs/pbft-operations.md] says how to upgrade the state machine, withdraw a client's key, choose
 // the checkpoint period, and move to new members after the loss of a key or of too many disks.
 //
+// A group that gets more writes than it can finish collapses: it works for callers that have left,
+// and almost all calls time out. The status reports that for calls of [Node.Propose]. To prevent it,
+// put a breaker.Adaptive in front of your calls, as docs/resilience.md shows.
+//
 // A primary chooses the order of commands, and it stays if it is just fast enough. So a faulty one
 // can slow the group down to one batch for each [Config.Timeout], with the time that is added to it
 // for large requests. Members become primary in the order of their names, and k failed ones in a row

@@ -30,6 +30,10 @@ type Status struct {
 	// StorageErr says that the Storage is full, has lost its files, or cannot be measured. Warning
 	// includes its text.
 	StorageErr error
+	// OverloadReason tells an operator that the group is overloaded: for 20 s, a quarter or more of the
+	// calls of Propose on this node have timed out or were cancelled, although the group makes progress.
+	// It is empty otherwise. The package comment names the remedy.
+	OverloadReason string
 }
 
 // Stats are the counters of a node since Start.
@@ -51,6 +55,7 @@ func (n *Node) Status() Status {
 	n.mu.Unlock()
 	s.Decided, s.Checkpoint, s.LogBytes = n.archive.summary()
 	s.Waiting = n.pool.count()
+	s.OverloadReason = n.overload.Reason()
 	problem, warning := n.describePeers()
 	s.Problem = cmp.Or(n.watch.problem(n.config.Timeout), joinProblems(problem, s.Problem))
 	s.QueryPanic = textOf(n.queryPanic.within(noticeTimeouts * n.config.Timeout))

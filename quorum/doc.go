@@ -55,6 +55,9 @@
 //
 //   - When a cluster starts for the first time, all members have to start before
 //     the first read or write succeeds.
+//   - A store that gets more writes than it can finish collapses: it works for callers that have left,
+//     and almost all calls time out. Its status then reports an overload. To prevent that, put a
+//     breaker.Adaptive in front of your calls, as the example "Overload" shows.
 //   - [Store.Reconfigure] adds and removes members while reads and writes go on.
 //   - Replicas compare their keys every second and copy what they have missed. Under
 //     writes, and without a sign of a failure, they copy only every 30 seconds. For

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/parley-go/parley/internal/timeouts"
 	"github.com/parley-go/parley/quorum/internal/hashtree"
 )
 
@@ -26,6 +27,7 @@ type records struct {
 	logger   *slog.Logger
 	onStored func(key string, r Record, wasDamaged bool)
 	onDamage func()
+	overload timeouts.Meter
 
 	mu      sync.Mutex
 	updates map[string]keyLock // in progress; guarded by mu
@@ -224,6 +226,7 @@ func (r *records) write(key string, record Record) (err error) {
 		return ownStorageError{err}
 	}
 	r.setIndex(key, record)
+	r.overload.RecordProgress()
 	r.onStored(key, record, r.damaged.remove(key))
 	return nil
 }

@@ -78,6 +78,11 @@ type Status struct {
 	Progress float64 // estimated share of its keys that the node has copied, from 0 to 1
 	Waiting  string  // for people: why the node is not ready or a change has not ended; otherwise empty
 	N, R, W  int     // those of the Config, with their defaults
+
+	// OverloadReason tells an operator that the store is overloaded: for 20 s, a quarter or more of the
+	// writes on this node have timed out or were cancelled, although the store makes progress.
+	// It is empty otherwise. The package comment names the remedy.
+	OverloadReason string
 }
 
 // PeerStatus describes another member as this node knows it.
@@ -114,7 +119,7 @@ func (n *node) Status() Status {
 		Node: n.self, Member: s.IsMember(), Ready: s.IsReady() && n.ctx.Err() == nil, Incarnation: s.Incarnation(),
 		Epoch: Epoch(s.View().Epochs[placement.New]), Changing: s.View().IsChanging(),
 		Err: jsonerror.Wrap(cmp.Or(failure, n.clocks.err())), Progress: float64(n.percentCopied(s)) / 100,
-		N: n.config.N, R: n.config.R, W: n.config.W,
+		N: n.config.N, R: n.config.R, W: n.config.W, OverloadReason: n.records.overload.Reason(),
 	}
 	status.Epoch.Nodes = slices.Clone(status.Epoch.Nodes)
 	if s.Cluster() != 0 {

@@ -240,7 +240,7 @@ func (s *Store) write(ctx context.Context, key string, record Record, after Vers
 	}
 	record.Value = bytes.Clone(record.Value) // the last owner may get it after Put has returned
 	remembered := options.Session.begin(key)
-	err = s.runOperation(ctx, &s.stats.writes, func() error {
+	err = s.runWrite(ctx, func() error {
 		version, current, err := s.newVersion(ctx, key, after)
 		if err != nil {
 			return err

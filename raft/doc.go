@@ -52,6 +52,10 @@
 // A StateMachine must be deterministic. A panic in it ends the process, on every node
 // that applies the same command.
 //
+// A group that gets more writes than it can finish collapses: it works for callers that have left,
+// and almost all calls time out. Its status then reports an overload. To prevent that, put a
+// breaker.Adaptive in front of your calls, as the example "Overload" shows.
+//
 // Commands should have at most some kilobytes. Put larger data elsewhere, and a reference
 // to it into the log.
 //

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/jsonerror"
+	"github.com/parley-go/parley/internal/timeouts"
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/peer"
@@ -37,6 +38,7 @@ type replica struct {
 	stopping atomic.Bool // other leaders do not hand over to this node
 	isLeader atomic.Bool // a copy of published.role, which can be read without the lock
 	queue    proposalQueue
+	overload timeouts.Meter
 
 	log     logQueue
 	machine machine // used by the applier

@@ -154,6 +154,7 @@ func (r *replica) recordApplied(entries []Entry, err error) {
 	r.setApplied(last.Index)
 	r.unapplied -= core.SizeOf(entries)
 	r.stats.Applied += uint64(len(entries))
+	r.overload.RecordProgress()
 	r.mu.Unlock()
 }
 

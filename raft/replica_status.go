@@ -28,7 +28,7 @@ func (r *replica) status() Status {
 		Uncommitted: r.uncommitted, Unapplied: r.unapplied,
 		Membership: c.Membership().Clone(), LastContact: r.leaderSilence(now),
 		Failure: r.failure, SnapshotFailure: r.snapshotFailure(), OtherGroupNodes: c.NodesOfOtherGroups(now),
-		StorageFailure: r.files.failure, DivergenceReason: r.divergence.reason(),
+		StorageFailure: r.files.failure, DivergenceReason: r.divergence.reason(), OverloadReason: r.overload.Reason(),
 	}
 	if c.Role() != core.Leader {
 		s.Uncommitted = 0

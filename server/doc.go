@@ -24,6 +24,10 @@
 //
 // The first start needs 3 of 3, or 4 of 5 voters. Afterwards any majority is enough.
 //
+// A service that gets more writes than it can finish collapses: it works for callers that have left,
+// and almost all calls time out. Its status then reports an overload. To prevent that, put a
+// breaker.Adaptive in front of your calls, as examples/service shows.
+//
 // A node that is not among the voters waits, and is not ready, until an operator adds it. There are
 // two Raft groups, "state" and "lease", so add it to both. No node is added or removed by itself.
 //

@@ -41,6 +41,9 @@
 //
 //   - All nodes must use the same type, with the same type arguments, or they may misread values.
 //     To change it, start a Store with another Config.Service and its own Storage.
+//   - A Store that gets more writes than it can finish collapses: it works for callers that have left,
+//     and almost all calls time out. Its status then reports an overload. To prevent that, put a
+//     breaker.Adaptive in front of your calls, as docs/resilience.md shows.
 //   - There is no order between names, and there are no transactions.
 //   - Delete wins against the updates of nodes that have not heard of it. So call Ready before the
 //     first update.

@@ -23,6 +23,10 @@ type Status struct {
 	// Err says why the Store has stopped, or why its last snapshot has failed. It also says that the
 	// Storage stalls, is full or has lost its files. The Store keeps running in these cases.
 	Err error
+	// OverloadReason tells an operator that the Store is overloaded: for 20 s, a quarter or more of the
+	// updates on this node have timed out or were cancelled, although the Store makes progress.
+	// It is empty otherwise. The package comment names the remedy.
+	OverloadReason string
 }
 
 // A PeerStatus describes the repairs from one peer.
@@ -58,7 +62,7 @@ func (s *Store[S]) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	status := Status{
-		Replica: s.replica, Ready: s.isReady(),
+		Replica: s.replica, Ready: s.isReady(), OverloadReason: s.overload.Reason(),
 		Undecodable: map[string]error{},
 		Err:         jsonerror.Wrap(errors.Join(context.Cause(s.ctx), diskErr, s.outbox.snapshotErr)),
 	}

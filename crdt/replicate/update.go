@@ -16,10 +16,17 @@ import (
 // If change panics, or the delta cannot be encoded or exceeds a limit, the value stays as it was.
 // If ctx ends or the Store stops after change has run, the update may still take effect.
 func (s *Store[S]) Update(ctx context.Context, name string, change func(value S)) error {
-	if err := s.update(ctx, name, change); err != nil || s.disk == nil {
-		return err
+	err := s.update(ctx, name, change)
+	return s.finishWrite(ctx, err)
+}
+
+// finishWrite waits until a change is saved, unless it has failed with err, and counts the outcome.
+func (s *Store[S]) finishWrite(ctx context.Context, err error) error {
+	if err == nil && s.disk != nil {
+		err = s.flush(ctx)
 	}
-	return s.flush(ctx)
+	s.overload.Record(err)
+	return err
 }
 
 func (s *Store[S]) update(ctx context.Context, name string, change func(S)) error {
@@ -145,10 +152,7 @@ func (s *Store[S]) Delete(ctx context.Context, name string) error {
 		s.publish(name, s.table.get(name).generation+1, nil)
 	}
 	s.mu.Unlock()
-	if err != nil || s.disk == nil {
-		return err
-	}
-	return s.flush(ctx)
+	return s.finishWrite(ctx, err)
 }
 
 // A turn is the lock of one name. It exists while calls hold it or wait for it.

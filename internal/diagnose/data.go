@@ -45,7 +45,14 @@ func Replicated(s replicate.Status) (problems []Problem) {
 		text := fmt.Sprintf("this node cannot decode %s: see Status.Undecodable", adminapi.Count(n, "value"))
 		problems = append(problems, Problem{Kind: DataDamaged, Text: text})
 	}
-	return append(problems, failures.all()...)
+	problems = append(problems, overloaded(s.OverloadReason)...)
+	for _, p := range failures.all() {
+		if p.Kind == MemberSilent { // a peer answers only with what it has saved
+			p.Advice += "; a member whose disk stalls is silent too"
+		}
+		problems = append(problems, p)
+	}
+	return problems
 }
 
 // PBFT returns the problems of a node of package pbft.
@@ -59,7 +66,7 @@ func PBFT(s pbft.Status, peers []pbft.PeerStatus) []Problem {
 			failures.problems = append(failures.problems, unhealthyMember(p.Name, "", "this node rejects its messages: "+p.Rejected))
 		}
 	}
-	problems := failures.all()
+	problems := append(failures.all(), overloaded(s.OverloadReason)...)
 	if s.StorageErr != nil {
 		problems = slices.Concat(diskProblems("", Space{}, s.StorageErr), []Problem{storageFailure(s.StorageErr)}, problems)
 	}

@@ -13,7 +13,7 @@ import (
 func Fold(problems []Problem) []adminapi.Problem {
 	all := make([]*folded, len(problems))
 	for i, p := range problems {
-		all[i] = &folded{Problem: p, rank: p.Kind.rank(), severity: p.Kind.Severity()}
+		all[i] = &folded{Problem: p, rank: p.position(), severity: p.Kind.Severity()}
 	}
 	// A problem of many members can explain one of fewer, so it comes first.
 	slices.SortStableFunc(all, func(a, b *folded) int { return cmp.Or(a.rank-b.rank, len(b.Nodes)-len(a.Nodes)) })
@@ -39,6 +39,15 @@ func Fold(problems []Problem) []adminapi.Problem {
 	return list
 }
 
+// position returns the rank by which a problem is sorted. An overload comes just before StorageFailed,
+// because it makes disks and members look slow or silent.
+func (p Problem) position() int {
+	if p.isOverload {
+		return StorageFailed.rank() - 1
+	}
+	return p.Kind.rank()
+}
+
 type folded struct {
 	Problem
 	rank     int
@@ -49,7 +58,7 @@ type folded struct {
 
 // followsFrom reports whether this problem is likely to end when the other one has ended.
 func (p *folded) followsFrom(other *folded) bool {
-	info := &kinds[p.rank]
+	info := &kinds[p.Kind.rank()]
 	switch {
 	case other.cutsOff && (info.network || p.needsPeers || p.needsLeader):
 		return true

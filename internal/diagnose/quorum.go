@@ -60,6 +60,9 @@ func (f QuorumFacts) NotCounting() (names []string) {
 func Quorum(f QuorumFacts) []Problem {
 	failures := quorumStorageProblems(f)
 	problems := slices.Concat(failures, diskProblems(f.Node, f.Space, f.Err), quorumClockProblems(f), quorumPeerProblems(f))
+	if f.Err != nil || len(f.NotCounting()) <= f.Spare() { // otherwise the other members explain the timeouts
+		problems = append(problems, overloaded(f.OverloadReason)...)
+	}
 	// A member whose storage fails still answers reads, so it counts for readiness.
 	members, silent := len(f.Peers), []string{}
 	if f.Member {

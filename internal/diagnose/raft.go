@@ -89,7 +89,7 @@ func raftProblems(f RaftFacts) []Problem {
 	if s.SnapshotFailure != nil && s.Failure == nil {
 		problems = append(problems, failedSnapshot(s.Node, s.SnapshotFailure))
 	}
-	problems = slices.Concat(problems, failedStorage(f), otherGroup(f))
+	problems = slices.Concat(problems, failedStorage(f), otherGroup(f), overloaded(s.OverloadReason))
 	switch {
 	case s.Failure != nil:
 		p := Problem{Kind: Stopped, Text: "this node has stopped", Advice: "remove the cause, and restart it", NeedsRestart: true, NotReady: true, dependsOn: self}
