@@ -49,6 +49,10 @@ type Config struct {
 	LoadTimeout time.Duration
 	// MaxLoads limits the calls of Load that run on this node, including those that ignore the end of
 	// their context. Default 1,024; at least 1.
+	//
+	// If the source cannot finish MaxLoads loads within LoadTimeout, they time out in its queue, and an
+	// empty cache hardly fills. For such a source, allow all nodes together about twice the loads that it
+	// runs at the same time. Further calls of Get for missing keys then return ErrBusy.
 	MaxLoads int
 
 	// Transport connects the nodes. Without it the cache is local.

@@ -38,6 +38,8 @@
 //   - If Load fails on the owner, Get fails on all nodes. So start the cache once the source is
 //     reachable. To stop a node, stop its clients, remove it from the members, close the cache, and
 //     close the source last.
+//   - An empty cache can overload its source, also after InvalidateAll. Lower Config.MaxLoads if the
+//     source completes fewer than about 100 loads a second for each node.
 //   - If a value exceeds a message of the Transport, each node loads it itself.
 //   - No data moves when the members change. A new owner loads its keys again.
 //   - Expired entries are evicted first. Then eviction weighs how recently and how often a key was

@@ -170,6 +170,9 @@ func (c DeduplicateConfig) withDefaults() (DeduplicateConfig, error) {
 // disconnects, so that the response is complete when the client asks again. It still ends at
 // its deadline, and after a disconnect if the response is too long to keep.
 //
+// So in an overload, handlers keep running for clients that have left, and the server can need a
+// minute to recover. To prevent that, wrap the Deduplicator in breaker.Middleware with an Adaptive.
+//
 // A client may use the same key to follow a redirect with status 307 or 308, or to send
 // new credentials after status 401. A multipart
 // form, or a form that an outer handler has parsed, is compared by its fields. An outer

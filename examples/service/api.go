@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/parley-go/parley/breaker"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/lease"
 	"github.com/parley-go/parley/server"
@@ -28,6 +29,20 @@ const (
 type api struct {
 	server *server.Server
 	stock  *stock
+	// The guards refuse the requests that the group cannot finish in time. Reads have their own,
+	// so that they do not wait behind writes when the disks are slow.
+	reads, writes *breaker.Adaptive
+}
+
+func newAPI(s *server.Server, state *stock) (*api, error) {
+	config := breaker.AdaptiveConfig{
+		Algorithm: breaker.Gradient{MaxLatency: 500 * time.Millisecond}, // at least twice a request without load
+		WaitFor:   3 * time.Second,                                      // longer than an election, and shorter than requestTimeout
+		Waiting:   10_000,
+	}
+	reads, readsErr := breaker.NewAdaptive(config)
+	writes, writesErr := breaker.NewAdaptive(config)
+	return &api{server: s, stock: state, reads: reads, writes: writes}, errors.Join(readsErr, writesErr)
 }
 
 func (a *api) routes() *http.ServeMux {
@@ -50,7 +65,8 @@ func limitBodyTime(h http.Handler) http.Handler {
 func (a *api) getCount(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	if err := a.server.Node.Barrier(ctx); err != nil { // waits until this node has all earlier changes
+	err := breaker.Run(ctx, a.reads, a.server.Node.Barrier) // waits until this node has all earlier changes
+	if err != nil {
 		http.Error(w, err.Error(), http.StatusServiceUnavailable)
 		return
 	}
@@ -58,16 +74,17 @@ func (a *api) getCount(w http.ResponseWriter, r *http.Request) {
 }
 
 func (a *api) changeCount(w http.ResponseWriter, r *http.Request) {
-	c, err := readCommand(w, r)
+	c, err := readCommand(w, r) // before the guard, so that a slow upload takes no place in it
 	if err != nil {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), requestTimeout)
 	defer cancel()
-	switch res, err := a.propose(ctx, c); {
-	case errors.Is(err, raft.ErrDropped): // nothing has changed, so the client may try again
-		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+	res, err := breaker.Do(ctx, a.writes, func(ctx context.Context) (result, error) { return a.propose(ctx, c) })
+	switch {
+	case errors.Is(err, breaker.ErrShed), errors.Is(err, breaker.ErrFull), errors.Is(err, raft.ErrDropped):
+		http.Error(w, err.Error(), http.StatusServiceUnavailable) // nothing has changed, so the client may try again
 	case err != nil: // the change may still happen
 		http.Error(w, err.Error(), http.StatusInternalServerError)
 	default:

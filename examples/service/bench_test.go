@@ -85,7 +85,8 @@ func startShops(b *testing.B, dir string, snapshotEntries int, names ...string) 
 		})
 		require.NoError(b, err)
 		b.Cleanup(func() { _ = s.Close() })
-		shop := &api{server: s, stock: state}
+		shop, err := newAPI(s, state)
+		require.NoError(b, err)
 		s.Go(shop.deliverRegularly)
 		shops = append(shops, shop)
 	}

@@ -1,6 +1,6 @@
 // Command service is the program to copy for a service of your own. It keeps the stock of a shop
 // on several nodes, with mutual TLS, discovery, a periodic job, probes, metrics, a status page,
-// and a stop at SIGTERM that fails no request.
+// load shedding, and a stop at SIGTERM that fails no request.
 //
 //	go -C examples run ./service demo   # three processes go through a rolling restart
 //
@@ -10,6 +10,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log"
@@ -54,18 +55,26 @@ func serve(ctx context.Context) error {
 	}
 	defer func() { _ = s.Close() }() // for the errors below; Run closes it otherwise
 
+	shop, err := newAPI(s, state)
+	if err != nil {
+		return err
+	}
 	access := admin.Config{Node: s.Transport.Local(), Authorize: admin.Token(os.Getenv("PARLEY_TOKEN"))}
-	page, err := statusPage(s, access)
+	page, err := statusPage(s, shop, access)
 	if err != nil {
 		return err
 	}
 	collector := metrics.New()
-	if err := collector.Add("stock", s.Host, s.Leases, s.Cluster, s.Transport); err != nil {
+	err = errors.Join(
+		collector.Add("stock", s.Host, s.Leases, s.Cluster, s.Transport),
+		collector.Add("reads", shop.reads),
+		collector.Add("writes", shop.writes),
+	)
+	if err != nil {
 		return err
 	}
 	prometheus.MustRegister(collector)
 
-	shop := &api{server: s, stock: state}
 	mux := shop.routes()
 	mux.Handle("GET /metrics", promhttp.Handler())
 	s.Serve(*httpAddress, limitBodyTime(mux)) // also answers /healthz and /readyz
@@ -76,11 +85,13 @@ func serve(ctx context.Context) error {
 
 // statusPage shows all parts. The page reports no problem of a part that is missing here, such as
 // a certificate of the transport that ends soon.
-func statusPage(s *server.Server, access admin.Config) (*admin.Handler, error) {
+func statusPage(s *server.Server, shop *api, access admin.Config) (*admin.Handler, error) {
 	return admin.New(access,
 		admin.Raft("state", s.Node),
 		admin.Leases("lease", s.Leases),
 		admin.Gossip("members", s.Cluster),
 		admin.Transport("network", s.Transport),
+		admin.Adaptive("reads", shop.reads),
+		admin.Adaptive("writes", shop.writes),
 	)
 }
