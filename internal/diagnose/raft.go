@@ -89,7 +89,10 @@ func raftProblems(f RaftFacts) []Problem {
 	if s.SnapshotFailure != nil && s.Failure == nil {
 		problems = append(problems, failedSnapshot(s.Node, s.SnapshotFailure))
 	}
-	problems = slices.Concat(problems, failedStorage(f), otherGroup(f), overloaded(s.OverloadReason))
+	problems = slices.Concat(problems, failedStorage(f), otherGroup(f))
+	if s.Failure == nil {
+		problems = append(problems, overloaded(s.OverloadReason)...)
+	}
 	switch {
 	case s.Failure != nil:
 		p := Problem{Kind: Stopped, Text: "this node has stopped", Advice: "remove the cause, and restart it", NeedsRestart: true, NotReady: true, dependsOn: self}

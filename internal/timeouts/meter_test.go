@@ -8,9 +8,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"github.com/parley-go/parley/internal/timeouts"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // A phase has the same events in each of its seconds.
 type phase struct {
