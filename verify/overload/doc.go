@@ -7,6 +7,7 @@
 //
 //	SIM_SEEDS=1000 go test ./overload -timeout 1h -run Drawn
 //	SIM_SEED=365 SIM_SEEDS=1 go test ./overload -v -run Drawn
+//	go test ./overload -run Drawn -untuned    # beyond the promise
 //
 // A seed fixes the cell and the times of its calls, but not the jitter of retries or the order of
 // goroutines. The settings that the manual teaches are in settings_test.go.

@@ -40,10 +40,22 @@ func (c cell) bulkhead() breaker.Guard {
 }
 
 func (c cell) adaptive() breaker.Guard {
-	gradient := breaker.Gradient{MaxLatency: max(2*c.alone(), min(500*ms, c.timeout/4))}
-	config := breaker.AdaptiveConfig{Algorithm: gradient, WaitFor: 3 * time.Second, Waiting: 10_000}
-	if c.callers == onlyCancel {
-		config.WaitFor = min(config.WaitFor, c.timeout*3/4-gradient.MaxLatency)
-	}
-	return must(breaker.NewAdaptive(config))
+	// No limit falls below one call, so one call of each guard has to fit.
+	maxLatency := max(min(500*ms, c.timeout/4), 2*c.alone(), c.timeFor(c.guards))
+	return must(breaker.NewAdaptive(breaker.AdaptiveConfig{
+		Algorithm: breaker.Gradient{MaxLatency: maxLatency},
+		Initial:   min(20, max(c.callsIn(maxLatency)/c.guards, 1)),
+		WaitFor:   min(3*time.Second, c.timeout*7/10-maxLatency),
+		Waiting:   10_000,
+	}))
+}
+
+// defaultAdaptive is the only guard of a service that stops a call when its caller gives up.
+func (c cell) defaultAdaptive() breaker.Guard {
+	return must(breaker.NewAdaptive(breaker.AdaptiveConfig{WaitFor: min(100*ms, c.timeout/4)}))
+}
+
+// longWaitAdaptive leaves it to the deadlines to keep the queue short.
+func (cell) longWaitAdaptive() breaker.Guard {
+	return must(breaker.NewAdaptive(breaker.AdaptiveConfig{WaitFor: 3 * time.Second, Waiting: 10_000}))
 }

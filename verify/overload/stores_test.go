@@ -56,12 +56,11 @@ func awaitReady[N node](w *sim.World, nodes []N) {
 	}
 }
 
-// setRoundTrips makes the links so long that a write with that many round trips needs the time of a call alone.
-func setRoundTrips(w *sim.World, c cell, nodes []string, trips time.Duration) {
-	const longest = 300 * ms // of the promise on long links
-	trip := min((c.alone()-c.timeFor(1))/trips, longest)
-	for _, from := range nodes {
-		for _, to := range nodes {
+// setRoundTrips makes the links so long that a write with two round trips needs the time of a call alone.
+func setRoundTrips(w *sim.World, c cell) {
+	trip := (c.alone() - c.timeFor(1)) / 2
+	for _, from := range names {
+		for _, to := range names {
 			if from != to {
 				w.Link(from, to).Set(sim.Faults{Delay: sim.Constant(max(trip/2, ms/10))})
 			}
@@ -144,7 +143,7 @@ func startRaft(w *sim.World, c cell, apply, save time.Duration) []call {
 			Transport: w.Join(name), Voters: names, Storage: slowLog{raft.NewMemoryStorage(), save}, StateMachine: slowMachine{apply},
 		})))
 	}
-	setRoundTrips(w, c, names, 2)
+	setRoundTrips(w, c)
 	awaitReady(w, nodes)
 	return proposals(nodes)
 }
@@ -156,7 +155,7 @@ func startServers(w *sim.World, c cell) []call {
 		machines = append(machines, w.Join(name))
 	}
 	w.SetDNS("nodes", names...)
-	setRoundTrips(w, c, names, 2)
+	setRoundTrips(w, c)
 	var servers []*server.Server
 	for i, name := range names {
 		s := must(server.Start(server.Config{
@@ -190,7 +189,7 @@ func startQuorum(w *sim.World, c cell) (calls []call) {
 			return err
 		})
 	}
-	setRoundTrips(w, c, names, 2)
+	setRoundTrips(w, c)
 	awaitReady(w, nodes)
 	return calls
 }
@@ -207,11 +206,13 @@ func startReplicate(w *sim.World, c cell) (calls []call) {
 			return s.Update(ctx, fmt.Sprint(marker, writes.Add(1)%1000), func(count *crdt.GCounter) { count.Add(1) })
 		})
 	}
-	setRoundTrips(w, c, names, 1)
+	setRoundTrips(w, c)
 	awaitReady(w, nodes)
 	return calls
 }
 
+// startPBFT keeps the links short. The members agree on one batch at a time, so on long links they
+// have no fixed capacity: the longer the commands wait, the more of them share the round trips.
 func startPBFT(w *sim.World, c cell) []call {
 	members := []string{"a", "b", "c", "d"}
 	group := pbft.Group{Name: "test", Members: map[string]ed25519.PublicKey{}}
@@ -226,7 +227,6 @@ func startPBFT(w *sim.World, c cell) []call {
 			Group: group, Key: keys[name], Transport: w.Join(name), Storage: raft.NewMemoryStorage(), StateMachine: slowMachine{c.timeFor(1)},
 		})))
 	}
-	setRoundTrips(w, c, members, 3)
 	awaitReady(w, nodes)
 	return proposals(nodes)
 }

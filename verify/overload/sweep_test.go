@@ -2,6 +2,7 @@ package overload
 
 import (
 	"cmp"
+	"flag"
 	"math"
 	"math/rand/v2"
 	"os"
@@ -32,10 +33,12 @@ type subject struct {
 	name      string
 	start     starter
 	store     store // in place of start
-	unbounded bool  // its queue has no length to set, so callers need a deadline
+	unbounded bool  // its queue is not sized for the timeout, so callers need a deadline
 	retries   bool  // start adds the retries itself
 	several   bool  // several guards can share the bottleneck
 	cost      int   // the processor time of a write to a store, in refused calls
+
+	longestTrip time.Duration // between the nodes of a store
 }
 
 var subjects = []subject{
@@ -55,21 +58,50 @@ var subjects = []subject{
 	{name: "bulkhead-grpc-server", start: pooled(cell.bulkhead, guardGRPCServer)},
 	{name: "adaptive", start: pooled(cell.adaptive, guardRun), several: true},
 	{name: "adaptive-http", start: pooled(cell.adaptive, guardHTTP), several: true, retries: true},
-	{name: "adaptive-middleware", start: pooled(inHandler(cell.adaptive), guardMiddleware), several: true, retries: true},
+	{name: "adaptive-middleware", start: pooled(cell.adaptive, guardMiddleware), several: true, retries: true},
 	{name: "adaptive-grpc", start: pooled(cell.adaptive, guardGRPC), several: true},
 	{name: "adaptive-grpc-server", start: pooled(cell.adaptive, guardGRPCServer), several: true},
-	{name: "raft-apply", store: raftApply, several: true, cost: 10},
-	{name: "raft-disk", store: raftDisk, several: true, cost: 10},
-	{name: "server", store: startServers, several: true, cost: 15},
-	{name: "quorum", store: startQuorum, several: true, cost: 15},
-	{name: "replicate", store: startReplicate, several: true, cost: 10},
+	{name: "raft-apply", store: raftApply, several: true, cost: 10, longestTrip: 300 * ms},
+	{name: "raft-disk", store: raftDisk, several: true, cost: 10, longestTrip: 300 * ms},
+	{name: "server", store: startServers, several: true, cost: 15, longestTrip: 300 * ms},
+	{name: "quorum", store: startQuorum, several: true, cost: 15, longestTrip: 300 * ms},
+	{name: "replicate", store: startReplicate, several: true, cost: 10, longestTrip: 300 * ms},
 	{name: "pbft", store: startPBFT, several: true, cost: 50},
 }
 
+// untuned are Adaptives without the settings that the promise requires.
+var untuned = []subject{
+	{name: "default-adaptive", start: pooled(cell.defaultAdaptive, guardRun)},
+	{name: "default-adaptive-middleware", start: pooled(cell.defaultAdaptive, guardMiddleware), retries: true},
+	{name: "long-wait-adaptive", start: pooled(cell.longWaitAdaptive, guardRun), unbounded: true},
+}
+
+var drawUntuned = flag.Bool("untuned", false, "draw cells for Adaptives that lack the settings of the promise; some fail")
+
 func TestDrawnCells(t *testing.T) {
 	for _, seed := range seeds(t, 2*len(subjects)) {
-		s := subjects[seed%uint64(len(subjects))]
-		runCell(t, s, drawCell(seed, s))
+		for _, s := range subjectsOf(seed) {
+			runCell(t, s, drawCell(seed, s))
+		}
+	}
+}
+
+func subjectsOf(seed uint64) []subject {
+	if *drawUntuned {
+		return untuned
+	}
+	count := uint64(len(subjects))
+	round, i := seed/count, seed%count
+	if subjects[i].name == "pbft" && round%3 != 0 { // its signatures take as long as all other subjects together
+		i = round % i
+	}
+	return subjects[i : i+1]
+}
+
+// An ordinary service needs none of those settings.
+func TestUntunedAdaptivesKeepWorking(t *testing.T) {
+	for _, s := range untuned {
+		runCell(t, s, cell{seed: 1, capacity: 100, load: 5, timeout: time.Second, workers: 12, guards: 1, callers: withDeadline})
 	}
 }
 
@@ -107,13 +139,14 @@ func seeds(t *testing.T, byDefault int) (list []uint64) {
 // drawCell returns a cell within the conditions of the promise. The more processor time a cell
 // needs, the more rarely it is drawn.
 func drawCell(seed uint64, s subject) cell {
-	const cheap = 20_000 // in refused calls
+	const cheap = 25_000 // in refused calls
 	random := rand.New(rand.NewPCG(seed, 0))
 	for {
 		c := drawAnyCell(random, s)
 		c.seed = seed
 		cost := float64(c.callsIn(c.timeline().relieved)) * (c.load + float64(s.cost))
-		if c.alone() <= c.timeout/4 && random.Float64() < math.Pow(cheap/cost, 1.5) {
+		isPromised := c.alone() <= c.timeout/4 && c.timeFor(c.guards) <= c.timeout/2
+		if isPromised && random.Float64() < math.Pow(cheap/cost, 2) {
 			return c
 		}
 	}
@@ -131,6 +164,9 @@ func drawAnyCell(random *rand.Rand, s subject) cell {
 		large:    random.IntN(2) == 0,
 	}
 	most := max(c.callsIn(c.timeout/4), 1)
+	if s.store != nil {
+		most = min(most, 1+c.callsIn(2*s.longestTrip))
+	}
 	c.workers = min(int(drawBetween(random, 1, 2*float64(most))), most)
 	if s.several {
 		c.guards += random.IntN(5)
