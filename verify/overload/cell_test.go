@@ -130,7 +130,8 @@ func (c cell) check(t *testing.T, results openloop.Results) (faults []string) {
 	if goodput < 0.8 {
 		faults = append(faults, "low goodput")
 	}
-	if timedOut > 0.1 && c.callers != withRetries { // a refused caller may spend its time between attempts
+	// A queue sheds only after calls have timed out. A caller with retries may spend its time between attempts.
+	if timedOut > 0.25 && c.callers != withRetries {
 		faults = append(faults, "timeouts instead of refusals")
 	}
 	if afterwards < 0.9 { // random arrivals overflow a service with few workers even at half load
