@@ -35,7 +35,7 @@ func closeEndsOwnCalls(c *check) {
 	}
 	c.within("Close", func() { c.errorIs(a.Close(), nil, "Close") })
 	for range 2 * calls {
-		c.errorIs(wait(c, results, "the calls"), transport.ErrClosed, "own call at Close")
+		c.checkInterrupted(wait(c, results, "the calls"), transport.ErrClosed, "own call at Close")
 		if wait(c, ended, "the end of the handlers' contexts") == nil {
 			c.Errorf("a handler's context is done and has no error")
 		}
@@ -76,7 +76,7 @@ func closeEndsPeersCalls(c *check) {
 	})
 	for range calls {
 		wait(c, told, "the end of the handlers' contexts")
-		c.errorIs(wait(c, results, "the calls"), transport.ErrUnreachable, "call of a node that closes")
+		c.checkInterrupted(wait(c, results, "the calls"), transport.ErrUnreachable, "call of a node that closes")
 	}
 	c.waitBriefly()
 	close(release)
@@ -270,17 +270,13 @@ func (c *check) callUntilClosed(from, to transport.Transport) {
 }
 
 // joinAgain closes node b and has a new node b join, several times. Node a must reach each new
-// one. In every other round, a has noticed that the earlier b was closed.
+// one. In every other round, a has noticed that the earlier b was closed. A message to b may be
+// lost with the old connection, but a new b has no old connection.
 func joinAgain(c *check) {
 	a := c.join("a")
 	a.Serve("echo", echo)
-	fromB := make(chan string, 1)
-	a.Receive("s", func(_ string, body []byte) {
-		select {
-		case fromB <- string(body):
-		default:
-		}
-	})
+	fromB := make(chan struct{}, 1)
+	a.Receive("s", func(string, []byte) { sendOrEnd(c, fromB, struct{}{}) })
 	for round := range 4 {
 		b := c.join("b")
 		b.Serve("echo", echo)
@@ -296,12 +292,12 @@ func joinAgain(c *check) {
 			_, err2 := c.tryCall(c.ctx, b, a.Local(), "echo", nil)
 			return err == nil && err2 == nil
 		})
-		c.eventually("messages both ways", func() bool {
+		c.eventually("a message to the new node", func() bool {
 			_ = a.Send(b.Local(), "s", nil)
-			_ = b.Send(a.Local(), "s", nil)
-			return len(fromA) > 0 && len(fromB) > 0
+			return len(fromA) > 0
 		})
-		<-fromB
+		c.send(b, a, "s", nil)
+		wait(c, fromB, "the first message of the new node")
 		c.within("Close", func() { c.errorIs(b.Close(), nil, "Close") })
 		if round%2 == 1 {
 			c.waitUnreachable(a, b)

@@ -11,16 +11,14 @@ import (
 
 // errorCodes has handlers return errors with codes, to another node and to their own.
 func errorCodes(c *check) {
-	if !c.network.ErrorCodes {
-		return
-	}
 	const gone = transport.Code("gone")
 	longest := transport.Code(strings.Repeat("\xff", transport.MaxName))
 	a, b := c.pair()
-	for _, test := range []struct {
+	type codeTest struct {
 		returned error
 		want     transport.Code
-	}{
+	}
+	tests := []codeTest{
 		{gone, gone},
 		{fmt.Errorf("row 7: %w", gone), gone},
 		{errors.Join(transport.ErrNoService, gone), gone},
@@ -28,9 +26,11 @@ func errorCodes(c *check) {
 		{fmt.Errorf("%s: %w", strings.Repeat("x", 10_000), gone), gone},
 		{fmt.Errorf("%w: no member", transport.ErrDenied), transport.ErrDenied},
 		{errors.New("gone"), ""},
-		{longest, longest},
-		{longest + "x", ""},
-	} {
+	}
+	if c.network.ErrorCodes {
+		tests = append(tests, codeTest{longest, longest}, codeTest{longest + "x", ""})
+	}
+	for _, test := range tests {
 		for _, to := range []transport.Transport{b, a} {
 			to.Serve("s", func(context.Context, string, []byte) ([]byte, error) { return nil, test.returned })
 			_, err := c.tryCall(c.ctx, a, to.Local(), "s", nil)

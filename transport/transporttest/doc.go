@@ -15,6 +15,11 @@
 //
 // The network must lose nothing while the tests run, because they wait for every message.
 //
+// The cases cannot check all rules of package transport. They do not see a proxy that is missing in
+// the test, or a repeated call that only a timeout or a broken connection to a running node causes.
+// They have no slow link, on which small calls must pass large ones. They refuse a wrong NotSent, but
+// demand neither that method nor Unwrap.
+//
 // Run takes real time and fails if goroutines are left. To test in a testing/synctest bubble,
 // where subtests are not allowed, make a bubble for each of [Cases] and call its Run there.
 package transporttest

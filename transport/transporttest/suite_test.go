@@ -232,7 +232,7 @@ type fault struct {
 }
 
 func faults() []fault {
-	return slices.Concat(sendFaults(), callFaults(), contextFaults(), metadataFaults(), limitFaults(), stopFaults(), closeFaults())
+	return slices.Concat(sendFaults(), callFaults(), contextFaults(), metadataFaults(), limitFaults(), stopFaults(), closeFaults(), ruleFaults())
 }
 
 func sendFaults() []fault {

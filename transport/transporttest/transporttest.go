@@ -27,8 +27,8 @@ type Network struct {
 	// Timeout is the longest time for one case. Default 30 s.
 	Timeout time.Duration
 
-	// ErrorCodes says that the implementation sets RemoteError.Code. Default false: codes are
-	// not tested.
+	// ErrorCodes adds tests of unusual codes: one of transport.MaxName bytes that are no text, and
+	// one that is too long. Ordinary codes are always tested, because the protocols need them.
 	ErrorCodes bool
 
 	// Patience is used if Timeout is 0.
@@ -116,6 +116,9 @@ func Cases() []Case {
 		{"ClosedStaysClosed", closedStaysClosed},
 		{"CloseUnderLoad", closeUnderLoad},
 		{"NameJoinsAgain", joinAgain},
+
+		{"CallIsNotRepeatedAfterRestart", notRepeatedAfterRestart},
+		{"CallIsNotRepeatedAfterError", notRepeatedAfterError},
 	}
 }
 
