@@ -90,7 +90,24 @@ func changeEach(entries []raft.Entry, change func(*raft.Entry)) []raft.Entry {
 }
 
 func faults() []fault {
-	return slices.Concat(savingFaults(), logFaults(), loadingFaults(), writingFaults(), readingFaults())
+	return slices.Concat(savingFaults(), logFaults(), loadingFaults(), writingFaults(), readingFaults(), narrowFields())
+}
+
+// narrowFields are faults of a storage that has too few bits for a number.
+func narrowFields() []fault {
+	const found, low32 = "IndexesOfARestoredGroup", 1<<32 - 1
+	return []fault{
+		loading("the index of an entry has 32 bits", found, func(s raft.State) raft.State {
+			s.Entries = changeEach(s.Entries, func(e *raft.Entry) { e.Index &= low32 })
+			return s
+		}),
+		loading("the kind of an entry has 2 bits", found, func(s raft.State) raft.State {
+			s.Entries = changeEach(s.Entries, func(e *raft.Entry) { e.Kind &= 3 })
+			return s
+		}),
+		loading("the commit index has 32 bits", found, func(s raft.State) raft.State { s.Hard.Commit &= low32; return s }),
+		loading("the index of a snapshot has 32 bits", found, func(s raft.State) raft.State { s.Snapshot.Index &= low32; return s }),
+	}
 }
 
 // savingFaults are faults of Save.

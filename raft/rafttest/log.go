@@ -268,3 +268,31 @@ func compactRepeated(c *check) {
 	c.checkHardState(h)
 	c.checkLog(entries(1, 80, 1), entries(81, 100, 1))
 }
+
+// restoredIndexes continues a log a trillion indexes later, as a group does after raft.Recover or
+// the restore of a backup.
+func restoredIndexes(c *check) {
+	const base = 1_000_000_000_000
+	old := append(entries(1, 9, 1), raft.Entry{Index: 10, Term: 2, Kind: raft.EntryRecovery, Data: []byte("members")})
+	c.save(raft.Batch{Hard: raft.HardState{Term: 2, Commit: 9}, Entries: old})
+	c.commitSnapshot(infoAt(9), []byte("old")) // as text, 9 sorts after base
+	c.reopen()
+	c.checkLog(old[:9], old[9:])
+
+	h := raft.HardState{Term: 3, Commit: base + 5}
+	c.commitSnapshot(infoAt(base), []byte("restored"))
+	c.save(raft.Batch{Hard: h, ResetTo: base + 1, Entries: entries(base+1, base+10, 2)})
+	c.save(raft.Batch{Hard: h, Entries: entries(base+6, base+8, 3)})
+	c.reopen()
+	c.checkHardState(h)
+	c.checkLog(nil, append(entries(base+1, base+5, 2), entries(base+6, base+8, 3)...))
+	c.checkNewest(infoAt(base), []byte("restored"))
+
+	c.commitSnapshot(infoAt(base+5), []byte("later"))
+	c.compact(base + 5)
+	c.reopen()
+	c.checkLog(entries(base+1, base+5, 2), entries(base+6, base+8, 3))
+	if got, want := c.loaded.Snapshot, infoAt(base+5); !sameInfo(got, want) {
+		c.Errorf("Load: got snapshot %+v, want %+v", got, want)
+	}
+}

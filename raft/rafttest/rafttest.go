@@ -60,6 +60,7 @@ func Cases() []Case {
 		{"SnapshotsBesideSaves", snapshotsBesideSaves},
 
 		{"RandomOperations", randomOperations},
+		{"IndexesOfARestoredGroup", restoredIndexes},
 	}
 }
 
