@@ -2,6 +2,7 @@ package quorumtest
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -104,6 +105,31 @@ func scanCanStop(f *fixture) {
 	}
 	f.put("a", record(3))
 	f.checkWithRestart()
+}
+
+// Many databases return 1,000 or 1,024 records at a time. The writes are concurrent, so that they
+// can share their syncs.
+func scanHasAllPages(f *fixture) {
+	const records = 1025
+	for n := 1; n <= records; n++ {
+		f.records[strconv.Itoa(n)] = record(n)
+	}
+	errs := make([]error, writers)
+	var running sync.WaitGroup
+	for w := range writers {
+		running.Go(func() {
+			for n := 1 + w; n <= records && errs[w] == nil; n += writers {
+				errs[w] = f.storage.Put(strconv.Itoa(n), record(n))
+			}
+		})
+	}
+	running.Wait()
+	f.must("Put", cmp.Or(errs...))
+	if !f.config.Volatile { // a node scans when it starts
+		f.close()
+		f.open()
+	}
+	f.checkScan()
 }
 
 func randomOperations(f *fixture) {

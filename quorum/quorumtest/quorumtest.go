@@ -48,6 +48,7 @@ func TestStorage(t *testing.T, c Config) {
 		{"ResultsStayValid", resultsStayValid},
 		{"CopiesTheState", copiesTheState},
 		{"ScanCanStop", scanCanStop},
+		{"ScanHasAllPages", scanHasAllPages},
 		{"RandomOperations", randomOperations},
 		{"ConcurrentUse", concurrentUse},
 		{"PowerLoss", powerLoss},
@@ -125,8 +126,7 @@ func (f *fixture) checkGet(key string) {
 	f.checkRecord("Get", key, got)
 }
 
-// checkAll compares all records and the state.
-func (f *fixture) checkAll() {
+func (f *fixture) checkScan() {
 	f.Helper()
 	scanned := map[string]bool{}
 	for e, err := range f.storage.Scan() {
@@ -140,6 +140,12 @@ func (f *fixture) checkAll() {
 	if len(scanned) != len(f.records) {
 		f.Fatalf("Scan: %d records, want %d", len(scanned), len(f.records))
 	}
+}
+
+// checkAll compares all records and the state.
+func (f *fixture) checkAll() {
+	f.Helper()
+	f.checkScan()
 	for key := range f.records {
 		f.checkGet(key)
 	}

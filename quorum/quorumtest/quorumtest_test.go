@@ -1,6 +1,7 @@
 package quorumtest_test
 
 import (
+	"iter"
 	"os"
 	"os/exec"
 	"testing"
@@ -54,6 +55,18 @@ func (s faultyStorage) Delete(key string) error {
 	return s.Memory.Delete(key)
 }
 
+func (s faultyStorage) Scan() iter.Seq2[quorum.Entry, error] {
+	return func(yield func(quorum.Entry, error) bool) {
+		scanned := 0
+		for e, err := range s.Memory.Scan() {
+			scanned++
+			if !yield(e, err) || s.fault == "ScanHasAllPages" && scanned == 1000 {
+				return
+			}
+		}
+	}
+}
+
 func (s faultyStorage) SaveState(state []byte) error {
 	_ = s.disk.SaveState(state)
 	return s.Memory.SaveState(state)
@@ -71,7 +84,7 @@ func TestFaultyStorage(t *testing.T) {
 }
 
 func TestFaultsAreFound(t *testing.T) {
-	for _, fault := range []string{"KeepsExpires", "KeepsAllFields", "KeepsKeysApart", "PowerLoss"} {
+	for _, fault := range []string{"KeepsExpires", "KeepsAllFields", "KeepsKeysApart", "ScanHasAllPages", "PowerLoss"} {
 		cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run", "TestFaultyStorage")
 		cmd.Env = append(os.Environ(), "QUORUMTEST_FAULT="+fault)
 		output, _ := cmd.CombinedOutput()
