@@ -145,7 +145,7 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.Discover != nil {
 		_, identifies := service.Find[identifier](c.Transport)
-		check.Field(identifies, "Transport", fmt.Sprintf("a %T", c.Transport), "from transport/tcp if Discover is set")
+		check.Field(identifies, "Transport", fmt.Sprintf("a %T", c.Transport), "from transport/tcp if Discover is set; a wrapper needs the method Unwrap() transport.Transport")
 		check.Field(c.Cluster != "", "Cluster", "empty", "set if Discover is, because an address may belong to another cluster later")
 		check.Field(c.Addresses != nil, "Addresses", "nil", "set if Discover is")
 		check.Field(!lacksHost(c.Address), "Address", fmt.Sprintf("%q", c.Address), "an address with a host if Discover is set")

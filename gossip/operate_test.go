@@ -191,6 +191,7 @@ func TestMistakesAreErrorsAtTheStart(t *testing.T) {
 		for _, field := range []string{"Transport", "Cluster", "Addresses", "Address is"} {
 			require.ErrorContains(t, err, "Config."+field)
 		}
+		require.ErrorContains(t, err, "Unwrap")
 		first := join(t, node)
 		_, err = gossip.Start(gossip.Config{Transport: node})
 		require.ErrorIs(t, err, gossip.ErrInvalid)

@@ -19,7 +19,8 @@ import (
 // A node of release 2 rejects a request of format 3 unread, with an error of its handler. Later
 // releases put all their errors into the reply. So after a transport.RemoteError the messenger
 // repeats the request in format 2, and keeps to that format for keys and pages. The regular
-// requests for reports find out when the peer has been upgraded.
+// requests for reports find out when the peer has been upgraded. The error of a Serve
+// interceptor looks the same, so errors that blame release 2 name both causes.
 type messenger struct {
 	config     Config
 	state      *stateKeeper

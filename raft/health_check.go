@@ -173,7 +173,7 @@ func machineClock(t transport.Transport) int64 { return wallclock.Clock(t)().Uni
 
 var (
 	errNoAnswer     = errors.New("the node does not answer")
-	errOlderRelease = errors.New("the node runs an older release, which does not report its health")
+	errOlderRelease = errors.New("the node runs an older release, which does not report its health, or its interceptor has refused the call")
 	errOtherGroup   = errors.New("the node belongs to another group, and has data of its own")
 )
 
