@@ -60,7 +60,8 @@
 //  4. Error. If no backend takes the call, it returns the refusal that is best for a retry: the
 //     rate limit of a working backend, then a failed dial, another rate limit, a full bulkhead,
 //     and an open breaker. If a dial to an available backend has failed, the first includes that
-//     error, and a retry does not wait for the limit: the backend may return sooner.
+//     error, and a retry does not wait for the limit: the backend may return sooner. Among rate
+//     limits of the same rank, it returns the one with the shortest wait.
 //  5. Last dial. Of the backends in use and the backups, the sixth dial goes to the one whose dial
 //     has failed longest ago, or not at all. So failing requests reach each of them in turn, and
 //     an old failure never keeps away the call that would show a recovery.

@@ -25,7 +25,7 @@ type failover struct {
 	onEjected   bool  // only ejected backends are left
 	busy        bool  // a rate limit or a bulkhead has refused the call for a working backend
 	dialErr     error // of the latest failed dial to a backend that is not ejected
-	err         error // the latest refusal of the highest rank
+	err         error // the refusal of the highest rank: the shortest wait, or else the latest
 	rank        refusalRank
 }
 
@@ -40,6 +40,8 @@ const (
 	waitForWorkingBackend
 )
 
+func (r refusalRank) isWait() bool { return r == waitForFailingBackend || r == waitForWorkingBackend }
+
 // failOver decides whether the attempt goes on after be has returned err. The result is the error for
 // the caller if it does not, or if no backend is left.
 func (r *Request) failOver(ctx context.Context, be *backend, err error, redials bool) (goOn bool, result error) {
@@ -53,7 +55,7 @@ func (r *Request) failOver(ctx context.Context, be *backend, err error, redials 
 	f.refused.add(be)
 	works := !f.onEjected && be.failedDial.Load() == 0
 	rank := rankRefusal(err, works)
-	if rank >= f.rank {
+	if rank > f.rank || rank == f.rank && !(rank.isWait() && waitOf(err) > waitOf(f.err)) {
 		f.rank, f.err = rank, err
 	}
 	if rank == dialFailed {
@@ -71,17 +73,25 @@ func (r *Request) failOver(ctx context.Context, be *backend, err error, redials 
 }
 
 func rankRefusal(err error, backendWorks bool) refusalRank {
-	switch wait, hasWait := callerror.Find[interface{ RetryAfter() time.Duration }](err); {
+	switch {
 	case !callerror.IsRejected(err):
 		return dialFailed
 	case errors.Is(err, callerror.ErrBreakerOpen):
 		return breakerOpen
-	case !hasWait || wait.RetryAfter() <= 0:
+	case waitOf(err) <= 0:
 		return guardFull
 	case backendWorks:
 		return waitForWorkingBackend
 	}
 	return waitForFailingBackend
+}
+
+// waitOf returns the wait that a refusal asks for, or 0.
+func waitOf(err error) time.Duration {
+	if wait, ok := callerror.Find[interface{ RetryAfter() time.Duration }](err); ok {
+		return wait.RetryAfter()
+	}
+	return 0
 }
 
 // followsFailedDial reports whether a dial of this attempt, or of an earlier one, has failed.

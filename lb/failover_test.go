@@ -276,3 +276,25 @@ func sendPost(ctx context.Context, next http.RoundTripper) error {
 	}
 	return resp.Body.Close()
 }
+
+type errLimitedFor struct {
+	errLimited
+	wait time.Duration
+}
+
+func (e errLimitedFor) RetryAfter() time.Duration { return e.wait }
+
+func TestFailoverReturnsTheShortestWait(t *testing.T) {
+	backends := []lb.Backend{{Name: "a"}, {Name: "b", Priority: 1}, {Name: "c", Priority: 2}}
+	for _, soonest := range backends {
+		b, err := lb.New(lb.Config{}, backends...)
+		require.NoError(t, err)
+		err = lb.Run(t.Context(), b, lb.Request{}, func(_ context.Context, be lb.Backend) error {
+			if be.Name == soonest.Name {
+				return errLimitedFor{wait: time.Second}
+			}
+			return errLimitedFor{wait: time.Hour}
+		})
+		require.Equal(t, errLimitedFor{wait: time.Second}, err, soonest.Name)
+	}
+}
