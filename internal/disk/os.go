@@ -10,7 +10,7 @@ import (
 )
 
 // OS is the file system of the operating system. On Windows, an operation waits up to 2 s for
-// another program that has its file open.
+// another program that has its file open. Only Lock does not wait.
 type OS struct{}
 
 var _ FS = OS{}

@@ -19,8 +19,9 @@ var (
 	procSleep              = kernel32.NewProc("Sleep")
 )
 
-// lock opens the file as its only writer. The kernel closes it when the process ends. Readers are
-// allowed, so that a program that copies the directory neither fails nor holds the lock.
+// lock opens the file as its only writer. The kernel closes it when the process ends. A reader
+// that passes FILE_SHARE_WRITE, as Go programs do, neither fails nor holds the lock. Any other reader
+// cannot open a locked file. While such a reader has the file open, lock returns ErrLocked at once.
 func lock(name string) (io.Closer, error) {
 	f, err := createFile(name, syscall.GENERIC_READ|syscall.GENERIC_WRITE, syscall.FILE_SHARE_READ, syscall.OPEN_ALWAYS)
 	if errors.Is(err, sharingViolation) {
