@@ -31,7 +31,8 @@
 //
 // The rule needs a complete list, because new nodes that list only each other are ready without the
 // data. A fixed list of all nodes is complete. With gossip, set MinMembers above the number of nodes
-// that can start without data at the same time, or these alone satisfy it.
+// that can start without data at the same time, or these alone satisfy it. The list can shrink
+// again, so skip shorter lists until the node is ready, as the example of [Store.SetPeers] does.
 //
 // A peer that runs no Store of this Config.Service makes no node ready, because the name may be
 // misspelt. So add a Store to a running service in two rollouts. The first only starts the Store.

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/parley-go/parley/crdt"
@@ -52,54 +51,6 @@ func Example() {
 	// Output:
 	// 2 views
 	// values: 1 behind a peer: false
-}
-
-func namesOf(members []gossip.Member) (names []string) {
-	for _, member := range members {
-		names = append(names, member.Name)
-	}
-	return names
-}
-
-// The peers follow gossip. The Store starts with an empty list, so it is not ready before gossip is.
-// Set MinMembers above the number of nodes that can start without data at the same time, so that the
-// first list has a node with the data. The cost is that a node starts only while that many members run.
-func ExampleStore_SetPeers() {
-	ctx, network := context.Background(), mem.NewNetwork()
-	stores := make(chan *replicate.Store[*crdt.GCounter], 2)
-	var running sync.WaitGroup
-	for _, name := range []string{"a", "b"} {
-		t := must(network.Join(name))
-		defer t.Close()
-		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a", "b"}, MinMembers: 2}))
-		defer cluster.Close()
-
-		running.Go(func() { // only because both nodes share this process
-			starts := must(replicate.Start(crdt.NewGCounter, replicate.Config{
-				Transport: t, Service: "starts", StrictReady: true,
-			}))
-			stores <- starts
-			go func() {
-				for members := range cluster.Views(ctx, "") { // begins when gossip has seen MinMembers
-					if starts.SetPeers(namesOf(members)) != nil {
-						return
-					}
-				}
-			}()
-			check(starts.Ready(ctx))
-			check(starts.Update(ctx, "all", func(n *crdt.GCounter) { n.Add(1) }))
-			check(starts.Wait(ctx, 1))
-		})
-	}
-	running.Wait()
-	close(stores)
-	for starts := range stores {
-		check(starts.View(ctx, "all", func(n *crdt.GCounter) { fmt.Println(n.Value(), "starts") }))
-		check(starts.Close())
-	}
-	// Output:
-	// 2 starts
-	// 2 starts
 }
 
 // Feature flags: any node sets a flag, and the latest write wins. The default is in the program. No

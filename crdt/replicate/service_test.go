@@ -16,6 +16,8 @@ import (
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
 	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/sim"
 )
 
@@ -28,7 +30,7 @@ type service struct {
 	random  *rand.Rand
 	pods    []*pod
 	started int
-	// hasMinMembers selects the wiring of the example. Otherwise Config.Peers has only the pod.
+	// hasMinMembers selects StrictReady and MinMembers. Otherwise Config.Peers has only the pod.
 	hasMinMembers bool
 }
 
@@ -174,7 +176,7 @@ func (s *service) checkPod(p *pod, period string, want uint64) {
 }
 
 // startStore returns a Store that is ready, and whose peers follow gossip until the Store or the
-// cluster is closed. With config.StrictReady, it does what the example of SetPeers shows.
+// cluster is closed.
 func startStore[S crdt.State[S]](ctx context.Context, newValue func(string) S, config replicate.Config, cluster *gossip.Cluster) *replicate.Store[S] {
 	check(cluster.Ready(ctx))
 	if config.Peers == nil && !config.StrictReady {
@@ -198,6 +200,50 @@ func TestExampleOfSetPeersDoesNotWaitForItsListToSettle(t *testing.T) {
 		began := time.Now()
 		ExampleStore_SetPeers()
 		require.Less(t, time.Since(began), 2*time.Second)
+	})
+}
+
+func TestNewNodesThatAreCutOffTogetherWaitForTheData(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		const minMembers = 3
+		t, old, added := w.T(), []string{"a", "b", "c"}, []string{"x", "y"}
+		stores := map[string]*replicate.Store[*crdt.GCounter]{}
+		start := func(names []string, delay time.Duration) {
+			slowCopy := func(ctx context.Context, to, service string, request []byte, next transport.CallFunc) ([]byte, error) {
+				if slices.Contains(old, to) {
+					_ = wait.Sleep(ctx, delay)
+				}
+				return next(ctx, to, service, request)
+			}
+			for _, name := range names {
+				node := w.Join(name)
+				cluster := must(gossip.Start(gossip.Config{Transport: node, Seeds: old, MinMembers: minMembers}))
+				store := must(replicate.Start(crdt.NewGCounter, replicate.Config{
+					Transport: transport.Intercept(node, transport.Interceptors{Call: slowCopy}), Service: "test", StrictReady: true,
+				}))
+				context.AfterFunc(node.Context(), (&pod{cluster: cluster, store: store}).close)
+				go followGossip(node.Context(), store, cluster, minMembers)
+				stores[name] = store
+			}
+		}
+		start(old, 0)
+		require.NoError(t, stores["a"].Update(t.Context(), "first", increment))
+		time.Sleep(10 * time.Second)
+
+		start(added, 2*time.Second)
+		time.Sleep(1500 * time.Millisecond)
+		x := stores["x"]
+		require.Len(t, x.Status().Peers, 4)
+		w.Partition(old, added)
+		time.Sleep(30 * time.Second)
+		require.False(t, x.Status().Ready)
+		w.Heal()
+		require.NoError(t, x.Ready(t.Context()))
+		require.Equal(t, 1, x.Stats().Values)
+
+		w.Partition(old, added)
+		time.Sleep(30 * time.Second)
+		require.Len(t, x.Status().Peers, 1, "a node that is ready takes a short list")
 	})
 }
 

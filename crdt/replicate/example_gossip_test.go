@@ -1,0 +1,79 @@
+package replicate_test
+
+import (
+	"context"
+	"fmt"
+	"sync"
+
+	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/crdt/replicate"
+	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/transport/mem"
+)
+
+// The peers follow gossip. The Store starts with an empty list, so it is not ready before gossip is.
+// Set MinMembers above the number of nodes that can start without data at the same time, so that a list
+// of that length has a node with the data. The cost is that a node starts only while that many members run.
+func ExampleStore_SetPeers() {
+	const minMembers = 2
+	ctx, network := context.Background(), mem.NewNetwork()
+	stores := make(chan *replicate.Store[*crdt.GCounter], 2)
+	var running sync.WaitGroup
+	for _, name := range []string{"a", "b"} {
+		t := must(network.Join(name))
+		defer t.Close()
+		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a", "b"}, MinMembers: minMembers}))
+		defer cluster.Close()
+
+		running.Go(func() { // only because both nodes share this process
+			starts := must(replicate.Start(crdt.NewGCounter, replicate.Config{
+				Transport: t, Service: "starts", StrictReady: true,
+			}))
+			stores <- starts
+			go followGossip(ctx, starts, cluster, minMembers)
+			check(starts.Ready(ctx))
+			check(starts.Update(ctx, "all", func(n *crdt.GCounter) { n.Add(1) }))
+			check(starts.Wait(ctx, 1))
+		})
+	}
+	running.Wait()
+	close(stores)
+	for starts := range stores {
+		check(starts.View(ctx, "all", func(n *crdt.GCounter) { fmt.Println(n.Value(), "starts") }))
+		check(starts.Close())
+	}
+	// Output:
+	// 2 starts
+	// 2 starts
+}
+
+// followGossip makes the members the peers of the Store. Until the Store is ready, it skips lists
+// with fewer than minMembers, because new nodes that are cut off together list only each other.
+func followGossip[S crdt.State[S]](ctx context.Context, store *replicate.Store[S], cluster *gossip.Cluster, minMembers int) {
+	follow := func(ctx context.Context, atLeast int) {
+		for members := range cluster.Views(ctx, "") {
+			if len(members) < atLeast {
+				continue
+			}
+			if store.SetPeers(namesOf(members)) != nil {
+				return
+			}
+		}
+	}
+	untilReady, stop := context.WithCancel(ctx)
+	var starting sync.WaitGroup
+	starting.Go(func() { follow(untilReady, minMembers) })
+	err := store.Ready(ctx)
+	stop()
+	starting.Wait()
+	if err == nil {
+		follow(ctx, 0)
+	}
+}
+
+func namesOf(members []gossip.Member) (names []string) {
+	for _, member := range members {
+		names = append(names, member.Name)
+	}
+	return names
+}
