@@ -16,6 +16,11 @@ func TestTheAdvertisedAddressHasAHost(t *testing.T) {
 	got, err = (&Config{Advertise: "a.internal:1"}).advertised(everywhere)
 	require.NoError(t, err)
 	require.Equal(t, "a.internal:1", got)
+	for listener, want := range map[string]string{":8080": "127.0.0.1:8080", "a.internal:80": "a.internal:80", "a.sock": "a.sock"} {
+		got, err = (&Config{Seeds: []string{"127.0.0.1:7001"}}).advertised(&net.UnixAddr{Name: listener})
+		require.NoError(t, err)
+		require.Equal(t, want, got)
+	}
 
 	var ips []net.IP
 	for _, text := range []string{"127.0.0.1", "::1", "fe80::1", "10.0.0.7"} {

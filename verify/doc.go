@@ -18,5 +18,6 @@
 //   - rights checks what SECURITY.md says about nodes that are no members.
 //   - stack tests retries, balancer and breakers together, with net/http and gRPC.
 //   - start follows docs/getting-started.md, and builds the examples that users are told to copy.
+//     It runs the one with a shared port behind nginx.
 //   - storeddata stores data with one release, and opens it with another.
 package verify

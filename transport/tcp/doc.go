@@ -29,7 +29,7 @@
 // other have two connections, so each must be able to reach the other. Large messages and
 // calls use a connection of their own and do not delay small ones. Unused connections are
 // closed after a while. With Config.Listener and Config.Dial, nodes can share a port with HTTP,
-// or use a proxy or a Unix socket.
+// or use a proxy or a Unix socket. The example of server.Config has the code for HTTP.
 //
 // After a failure to connect, calls to that peer fail at once for a short time, which grows
 // with each failure. Nothing is sent twice. If a caller gives up, its request or the response is
