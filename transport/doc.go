@@ -17,8 +17,6 @@
 //   - transport/mem connects nodes within one process.
 //   - transport/sim simulates a network with faults, for tests.
 //
-// To write another implementation, run transporttest.Run on it.
-//
 // # Errors of handlers
 //
 // The caller gets a [RemoteError] with the text of the handler's error. For an answer that
@@ -46,15 +44,38 @@
 // # What to know
 //
 // A protocol of this module, such as a raft.Host or a quorum.Store, does not start if another
-// one uses its service name on the same node. That check needs tcp, mem or sim. If you wrap one
-// of them in a type of your own, give the type a method Unwrap() Transport.
+// one uses its service name on the same node. That check needs tcp, mem or sim.
 //
 // A message may be lost, for example with its connection. Use a call if the sender has to
 // know.
 //
-// After [ErrUnreachable] the handler may have run. Repeat such a call only if handling it
-// twice does no harm.
+// After [ErrUnreachable] the handler may have run. Repeat such a call only if the service is your
+// own, and handling it twice does no harm.
 //
 // Split data of more than 64 KiB into several calls, so that a lost connection costs
 // little.
+//
+// # Rules for implementations and wrappers
+//
+// The protocols rely on the comments of [Transport] and on these rules. They also apply to
+// interceptors, and to a proxy or a service mesh between the nodes.
+//
+//  1. Never repeat a call that may have arrived, so turn off retries and hedging. The answer to a
+//     second attempt can say that nothing has happened, and raft then applies a command twice.
+//  2. If a call has certainly not left this node, return an [ErrUnreachable] with a method
+//     NotSent() bool that returns true. Wrapping the error of a dial is not enough. Without the
+//     method, commands fail with raft.ErrUncertain from the crash of a leader until the next one is elected.
+//  3. Pass the [Code] of a handler's error to the caller, and wrap errors with %w. Protocols use
+//     codes for answers such as "still loading".
+//  4. Deliver the messages of a node that has restarted, beginning with its first one.
+//  5. Continue if a handler ends its goroutine with runtime.Goexit, as a failed test does.
+//  6. Let small calls pass large ones, and do not queue the messages of one service behind those
+//     of another. Otherwise, on a slow link, raft and pbft replace their leader, and gossip joins late.
+//  7. Do not shed the calls of a protocol in a Serve interceptor. To quorum and raft, such an error
+//     looks like the answer of an old release, so they do without newer features for a moment.
+//  8. Give a wrapper the method Unwrap() Transport. The check of service names, the discovery of
+//     gossip and the simulator need it to find the Transport inside.
+//
+// Run transporttest.Run on your Transport with all its wrappers. That package says which rules it
+// cannot check.
 package transport

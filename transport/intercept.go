@@ -24,6 +24,10 @@ type Interceptors struct {
 //
 // Serve is only run for services that are registered with the returned Transport. One-way
 // messages are not intercepted.
+//
+// An interceptor must never repeat a call that may have arrived, so do not use package retry in it.
+// It also sees the calls of the protocols, and raft would apply a command twice. Put retries around
+// the calls of your own services instead.
 func Intercept(t Transport, i Interceptors) Transport {
 	return &intercepted{Transport: t, interceptors: i, next: t.Call}
 }

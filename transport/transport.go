@@ -11,7 +11,7 @@ const DefaultMaxMessage = 4 << 20
 
 // A Transport sends messages and calls from one named node to others. All methods are safe
 // for concurrent use. Package transporttest checks that an implementation does what is
-// written here.
+// written here. The package documentation has further rules for implementations and wrappers.
 type Transport interface {
 	// Local returns the name of this node.
 	Local() string
@@ -34,7 +34,8 @@ type Transport interface {
 	// Messages from one sender are handled one after another, and those from different
 	// senders at the same time. h must not block, because all later messages from that
 	// sender wait for it. h may change body, but must not use it after it has returned. An
-	// empty body arrives with length 0, whether it was nil or not.
+	// empty body arrives with length 0, whether it was nil or not. If h ends its goroutine
+	// (runtime.Goexit), later messages are still handled.
 	//
 	// stop removes h and waits until it no longer runs. It may be called more than once. h
 	// must not call stop, which would wait for h itself; it may start a goroutine that
@@ -45,6 +46,9 @@ type Transport interface {
 	// returns earlier if ctx ends. The handler's context has the same deadline as ctx, and
 	// the values that WithMetadata has added. The caller may use request again when Call has
 	// returned. A node may call itself.
+	//
+	// The handler runs at most once for each Call. An implementation, a wrapper or a proxy must
+	// never repeat a request that may have arrived, or raft can apply a command twice.
 	//
 	// Errors: ErrClosed, ErrUnreachable, ErrOverflow, ErrTooLarge, ErrInvalidName,
 	// ErrNoService; a *RemoteError if the handler returned an error, or with ErrDenied if
