@@ -8,6 +8,7 @@ import (
 // An Attempt is a context with a timeout that its method Deadline does not report, because the
 // timeout is stopped when the answer begins.
 type Attempt interface {
+	// Done is the method of context.Context.
 	Done() <-chan struct{}
 	// TimeLeft is like the function TimeLeft, and includes that timeout.
 	TimeLeft() time.Duration
