@@ -27,7 +27,7 @@ const (
 	DefaultMaxUnapplied    = 64 << 20               // MaxUnapplied
 	DefaultSnapshotEntries = 100_000                // SnapshotEntries
 	DefaultSnapshotBytes   = 64 << 20               // SnapshotBytes
-	DefaultKeepEntries     = 10_000                 // KeepEntries
+	DefaultKeepEntries     = 10_000                 // KeepEntries, but at most 32 MiB
 )
 
 // LargestCommand is the upper limit of Config.MaxCommand, in bytes. An entry of this size
@@ -134,7 +134,8 @@ type Config struct {
 	DisableSnapshots bool
 	// KeepEntries is the number of entries before a snapshot that a node keeps. Followers
 	// that are behind by no more than that need no snapshot, unless their log is empty. The
-	// default is DefaultKeepEntries.
+	// default is DefaultKeepEntries, as far as these entries fit into 32 MiB. A number that you
+	// set has no limit in bytes.
 	KeepEntries int
 	// DisableKeepEntries sets KeepEntries to 0.
 	DisableKeepEntries bool
@@ -173,7 +174,6 @@ func (c Config) withDefaults() (Config, error) {
 	c.MaxUnapplied = cmp.Or(c.MaxUnapplied, DefaultMaxUnapplied)
 	c.SnapshotEntries = cmp.Or(c.SnapshotEntries, DefaultSnapshotEntries)
 	c.SnapshotBytes = cmp.Or(c.SnapshotBytes, DefaultSnapshotBytes)
-	c.KeepEntries = cmp.Or(c.KeepEntries, DefaultKeepEntries)
 	c.MaxClockDrift = cmp.Or(c.MaxClockDrift, c.Election/10)
 	c.Seed = cmp.Or(c.Seed, rng.Uint64())
 	if c.DisableKeepEntries || c.DisableKeep {
@@ -185,6 +185,20 @@ func (c Config) withDefaults() (Config, error) {
 		c.Election = maxElection
 	}
 	return c, err
+}
+
+// defaultKeepBytes limits the size of DefaultKeepEntries.
+const defaultKeepBytes = 32 << 20
+
+// keepLimits returns how much of the log before a snapshot a node keeps.
+func (c *Config) keepLimits() (entries, bytes int) {
+	if c.KeepEntries > 0 || c.DisableKeepEntries || c.DisableKeep {
+		return c.KeepEntries, math.MaxInt
+	}
+	if added, ok := c.Storage.(raftguard.AddedStorage); ok {
+		return added.DefaultKeepLimits()
+	}
+	return DefaultKeepEntries, defaultKeepBytes
 }
 
 // maxElection caps Config.Election. The longest timeout of a node is 1,280 times as long.

@@ -84,9 +84,6 @@ func (r *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan er
 	}
 	work.finish(now, r.config.Election, failure)
 	r.background.snapshot.end()
-	for _, c := range callers {
-		c <- err
-	}
 	switch {
 	case r.closed || r.failure != nil || errors.Is(err, errEmptySnapshot):
 	case err != nil:
@@ -99,6 +96,9 @@ func (r *replica) finishSnapshot(info SnapshotInfo, err error, callers []chan er
 		if r.machine.durable.machine != nil {
 			r.applier.checkpointDue = info.Index
 		}
+	}
+	for _, c := range callers {
+		c <- err
 	}
 }
 

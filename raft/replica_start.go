@@ -14,11 +14,12 @@ import (
 	"github.com/parley-go/parley/raft/internal/peer"
 	"github.com/parley-go/parley/raft/internal/sessions"
 	"github.com/parley-go/parley/raft/internal/snapshot"
+	"github.com/parley-go/parley/raft/internal/startup"
 )
 
 // newReplica loads the saved state, and restores the state machine.
 func newReplica(host *Host, config Config) (*replica, error) {
-	state, err := config.Storage.Load()
+	state, err := loadForStart(config.Storage)
 	if err != nil {
 		return nil, fmt.Errorf("raft: loading: %w", err)
 	}
@@ -101,6 +102,14 @@ func newReplica(host *Host, config Config) (*replica, error) {
 		r.log.add(slog.LevelInfo, "not a member of any group yet, waiting for Reconfigure")
 	}
 	return r, nil
+}
+
+// loadForStart is like Storage.Load, but may leave out entries that the snapshot replaces.
+func loadForStart(storage Storage) (State, error) {
+	if guarded, ok := storage.(raftguard.Wrapper[Storage]); ok {
+		storage = guarded.UnguardedLog()
+	}
+	return startup.Load(storage)
 }
 
 // newCore returns a core that continues from a saved state.

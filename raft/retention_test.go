@@ -24,7 +24,7 @@ func TestCompactKeepsUnsavedEntries(t *testing.T) {
 		{Index: 3, Term: 1}, {Index: 4, Term: 1},
 	}})
 	require.EqualValues(t, 4, c.CommitIndex(), "committed before it is saved")
-	r := &retention{core: c, config: &Config{}}
+	r := &retention{core: c, config: &Config{DisableKeepEntries: true}}
 	c.SnapshotSaved(SnapshotInfo{Index: 4, Term: 1})
 	r.snapshotTaken(0, 4, 0)
 	require.EqualValues(t, 2, r.compactTo, "entries 3 and 4 are not saved")
@@ -84,7 +84,7 @@ func TestAHigherSnapshotBytesKeepsMoreButNotEverything(t *testing.T) {
 	kept := func(snapshotBytes int64, periods ...uint64) uint64 {
 		c, err := core.New(core.Config{ID: "a", Disk: 1, Voters: []string{"a", "b"}, Heartbeat: 1, Election: 10}, state, 0)
 		require.NoError(t, err)
-		r := &retention{core: c, config: &Config{SnapshotBytes: snapshotBytes, Election: 10}, log: &logQueue{}}
+		r := &retention{core: c, config: &Config{SnapshotBytes: snapshotBytes, DisableKeepEntries: true, Election: 10}, log: &logQueue{}}
 		r.hold(0, "b", 1)
 		var index uint64
 		for i := 0; index < state.Hard.Commit; i++ {
@@ -130,5 +130,18 @@ func TestHoldLimitIsMonotoneAndBounded(t *testing.T) {
 				previous = limit
 			}
 		}
+	}
+}
+
+func TestOnlyTheDefaultOfKeepEntriesHasALimitInBytes(t *testing.T) {
+	const quarter = defaultKeepBytes/4 - core.EntryOverhead
+	for _, tt := range []struct {
+		keepEntries, size int
+		kept              uint64
+	}{{0, 100, 9}, {0, quarter, 4}, {0, quarter + 1, 3}, {6, quarter, 6}, {DefaultKeepEntries, quarter, 9}} {
+		r := newRetention(t, tt.size)
+		r.config.KeepEntries = tt.keepEntries
+		r.snapshotTaken(0, 10, 0)
+		require.Equal(t, tt.kept, 11-r.core.FirstIndex(), "%+v", tt)
 	}
 }

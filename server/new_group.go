@@ -69,13 +69,19 @@ type guardedLog struct {
 	guard *newGroupGuard
 }
 
-var _ raftguard.BuiltInStorage = guardedLog{}
+var (
+	_ raftguard.BuiltInStorage        = guardedLog{}
+	_ raftguard.Wrapper[raft.Storage] = guardedLog{}
+)
 
 // NewGroupObstacle returns why this node must not help to start the group, or "".
 func (l guardedLog) NewGroupObstacle() string { return l.guard.obstacle() }
 
 // RestoreObstacle is like NewGroupObstacle, for a node that has only a backup.
 func (l guardedLog) RestoreObstacle() string { return l.guard.restoreObstacle() }
+
+// UnguardedLog returns the log from which the raft.Node loads its state.
+func (l guardedLog) UnguardedLog() raft.Storage { return l.Log }
 
 // SetQueries gives the guard the queries of its raft.Node.
 func (l guardedLog) SetQueries(q raftguard.Queries) {

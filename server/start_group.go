@@ -17,6 +17,7 @@ const (
 	groupSnapshotEntries = 10_000
 	groupSnapshotBytes   = 8 << 20
 	groupKeepEntries     = 1000
+	groupKeepBytes       = 8 << 20
 )
 
 // StartGroup starts this node's part of an added group: a Raft group on Host other than "state" and "lease",
@@ -28,9 +29,9 @@ const (
 // Voters are those of the group, not of the server. Without them, the node waits until it is added. Leave
 // them out after the first start of the group, so that it cannot begin again while all its copies are down.
 //
-// The sizes suit many groups: the files of the log have 1 MiB, and KeepEntries is 1,000 by default. Unless
-// the state machine is a raft.DurableStateMachine, SnapshotEntries is 10,000 by default, and SnapshotBytes
-// 8 MiB. Raise both if the state is much larger.
+// The sizes suit many groups: the files of the log have 1 MiB, and KeepEntries is 1,000 by default, as far
+// as these entries fit into 8 MiB. Unless the state machine is a raft.DurableStateMachine, SnapshotEntries
+// is 10,000 by default, and SnapshotBytes 8 MiB. Raise both if the state is much larger.
 //
 // Closing the node closes its log, and so does closing the server. The files stay, and keep the group from
 // beginning again on other nodes. To reuse the name for a new group, remove them on all nodes.
@@ -75,7 +76,6 @@ func (s *Server) StartGroup(config raft.Config) (*raft.Node, error) {
 		config.SnapshotEntries = cmp.Or(config.SnapshotEntries, groupSnapshotEntries)
 		config.SnapshotBytes = cmp.Or(config.SnapshotBytes, groupSnapshotBytes)
 	}
-	config.KeepEntries = cmp.Or(config.KeepEntries, groupKeepEntries)
 	config.Logger = cmp.Or(config.Logger, s.config.Logger)
 	log, err := s.logs.open(config.Group, wal.Config{SegmentSize: groupSegmentSize, DisableSnapshotCheck: durable})
 	if err != nil {
@@ -107,13 +107,22 @@ type addedLog struct {
 	close func()
 }
 
-var _ raftguard.AddedStorage = addedLog{}
+var (
+	_ raftguard.AddedStorage          = addedLog{}
+	_ raftguard.Wrapper[raft.Storage] = addedLog{}
+)
 
 // NewGroupObstacle returns why this node must not help to start the group, or "".
 func (l addedLog) NewGroupObstacle() string { return l.guard.decide(l.group, false).reason }
 
 // RestoreObstacle is like NewGroupObstacle, for a node that has only a backup.
 func (l addedLog) RestoreObstacle() string { return l.guard.decide(l.group, true).reason }
+
+// UnguardedLog returns the log from which the raft.Node loads its state.
+func (l addedLog) UnguardedLog() raft.Storage { return l.Log }
+
+// DefaultKeepLimits returns what the raft.Node keeps before a snapshot if Config.KeepEntries is 0.
+func (addedLog) DefaultKeepLimits() (entries, bytes int) { return groupKeepEntries, groupKeepBytes }
 
 // NodeClosed is called by the raft.Node when it no longer uses the log.
 func (l addedLog) NodeClosed() { l.close() }

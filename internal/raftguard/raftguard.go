@@ -32,6 +32,8 @@ type AddedStorage interface {
 	Storage
 	// NodeClosed is called when the node no longer uses the storage, possibly more than once.
 	NodeClosed()
+	// DefaultKeepLimits returns what the node keeps before a snapshot if Config.KeepEntries is 0.
+	DefaultKeepLimits() (entries, bytes int)
 }
 
 // A Host looks after all groups of a raft.Host. It wraps the transport only to reach raft.NewHost.
@@ -73,3 +75,9 @@ const (
 	OnlyBackup             // it runs the group, and has committed nothing after a restored backup
 	Committed              // it runs the group, and has committed entries
 )
+
+// A Wrapper is a storage that changes no entries of the log within it. S is raft.Storage.
+type Wrapper[S any] interface {
+	// UnguardedLog returns the log from which the node loads its state.
+	UnguardedLog() S
+}

@@ -141,8 +141,8 @@ func (l *memoryLog) truncate(i uint64) {
 	l.lastIndex = i - 1
 }
 
-// compact drops the entries up to index i. The memory of a chunk is freed with its last
-// entry.
+// compact drops the entries up to index i. It copies the rest of their last chunk, so that their
+// data is freed.
 func (l *memoryLog) compact(i uint64) {
 	term, ok := l.term(i)
 	if !ok || i <= l.baseIndex {
@@ -155,6 +155,11 @@ func (l *memoryLog) compact(i uint64) {
 	rest := copy(l.chunks, l.chunks[n:])
 	clear(l.chunks[rest:])
 	l.chunks = l.chunks[:rest]
+	if rest > 0 && l.chunks[0].first <= i {
+		c := &l.chunks[0]
+		dropped := i + 1 - c.first
+		c.entries = append(make([]Entry, dropped, cap(c.entries)), c.entries[dropped:]...)
+	}
 	l.baseIndex, l.baseTerm = i, term
 }
 

@@ -3,9 +3,11 @@ package core
 import (
 	"fmt"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"testing"
 	"time"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 )
@@ -197,4 +199,14 @@ func TestRandomTimeoutsDependOnSeedAndID(t *testing.T) {
 	require.Equal(t, first("a", 1), first("a", 1))
 	require.NotEqual(t, first("a", 1), first("b", 1))
 	require.NotEqual(t, first("a", 1), first("a", 2))
+}
+
+func TestCompactFreesDataWithinAChunk(t *testing.T) {
+	var l memoryLog
+	l.append([]Entry{{Index: 1, Data: make([]byte, 1024)}, {Index: 2}})
+	data := weak.Make(&l.entry(1).Data[0])
+	l.compact(1)
+	runtime.GC()
+	require.Nil(t, data.Value())
+	require.EqualValues(t, 2, l.entry(2).Index)
 }

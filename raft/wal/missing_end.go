@@ -37,7 +37,7 @@ func acceptMissingEnd(files disk.FS, dir string) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, lock.Close()) }()
-	r, err := recoverDir(files, dir, checkNewest)
+	r, err := recoverDir(files, dir, checkNewest, keepFromSnapshot)
 	if err != nil || !r.report.MissingEnd {
 		return err
 	}

@@ -31,6 +31,7 @@ type recovery struct {
 	report        Report
 
 	hard      raft.HardState
+	keepFrom  uint64 // earlier entries are checked and counted in report, but not kept
 	entries   []raft.Entry
 	nextIndex uint64 // the next entry has this index or a lower one
 	tail      *segment.Scanner
@@ -46,11 +47,25 @@ const (
 	checkAll
 )
 
+// A keptEntries says which entries a recovery keeps in memory.
+type keptEntries int
+
+const (
+	keepAll          keptEntries = iota
+	keepFromSnapshot             // from the index of the newest snapshot, even if that is damaged
+)
+
+// noEntries is higher than the index of any entry.
+const noEntries = math.MaxUint64
+
 // recoverDir reads a directory. The caller decides about a missing end: see checkEnd.
-func recoverDir(fs disk.FS, dir string, check snapshotCheck) (*recovery, error) {
+func recoverDir(fs disk.FS, dir string, check snapshotCheck, keep keptEntries) (*recovery, error) {
 	r := &recovery{fs: fs, dir: dir, check: check, nextIndex: 1}
 	if err := r.listFiles(); err != nil {
 		return nil, err
+	}
+	if n := len(r.snapshots); n > 0 && keep == keepFromSnapshot {
+		r.keepFrom = r.snapshots[n-1].index
 	}
 	if err := r.readLog(); err != nil {
 		return nil, err
@@ -69,10 +84,11 @@ func recoverDir(fs disk.FS, dir string, check snapshotCheck) (*recovery, error) 
 	}
 	r.report.Hard = r.hard
 	r.report.Segments = len(r.segments)
-	if n := len(r.entries); n > 0 {
-		r.report.First, r.report.Last, r.report.LastTerm = r.entries[0].Index, r.entries[n-1].Index, r.entries[n-1].Term
-	}
 	return r, nil
+}
+
+func (r *recovery) state() raft.State {
+	return raft.State{Hard: r.hard, Snapshot: r.report.Snapshot, Entries: r.entries}
 }
 
 // watch returns a file system that tracks the files that the next Open needs.
@@ -132,10 +148,7 @@ func (r *recovery) listFiles() error {
 // checkNoGapAfterSnapshot returns an error if entries are missing between the newest snapshot and the
 // log.
 func (r *recovery) checkNoGapAfterSnapshot() error {
-	first, newest := r.nextIndex, r.report.Snapshot.Index
-	if len(r.entries) > 0 {
-		first = r.entries[0].Index
-	}
+	first, newest := cmp.Or(r.report.First, r.nextIndex), r.report.Snapshot.Index
 	if first <= newest+1 {
 		return nil
 	}
@@ -158,7 +171,7 @@ func (r *recovery) checkSegmentsBeforeGap() error {
 	var removable []string
 	for _, name := range r.removable {
 		if numbers := segment.FindFiles([]string{name}).Segments; len(numbers) > 0 {
-			alone := &recovery{fs: r.fs, dir: r.dir, segments: []segmentInfo{{number: numbers[0]}}}
+			alone := &recovery{fs: r.fs, dir: r.dir, segments: []segmentInfo{{number: numbers[0]}}, keepFrom: noEntries}
 			if alone.readLog() != nil {
 				continue
 			}
@@ -297,19 +310,25 @@ func (r *recovery) apply(i int, b raft.Batch) {
 	r.hard = b.Hard
 	r.nextIndex = r.segments[i].addBatch(&b, r.nextIndex)
 	if b.ResetTo != 0 {
+		r.report.First, r.report.Last, r.report.LastTerm = 0, 0, 0
 		r.entries = nil
 	}
 	if len(b.Entries) == 0 {
 		return
 	}
-	if first := b.Entries[0].Index; len(r.entries) > 0 && first >= r.entries[0].Index {
+	first, last := b.Entries[0].Index, b.Entries[len(b.Entries)-1]
+	r.report.First = min(cmp.Or(r.report.First, first), first)
+	r.report.Last, r.report.LastTerm = last.Index, last.Term
+	if len(r.entries) > 0 && first >= r.entries[0].Index {
 		keep := first - r.entries[0].Index
 		clear(r.entries[keep:])
 		r.entries = r.entries[:keep]
 	} else {
 		r.entries = nil
 	}
-	r.entries = append(r.entries, b.Entries...)
+	if last.Index >= r.keepFrom {
+		r.entries = append(r.entries, b.Entries[max(first, r.keepFrom)-first:]...)
+	}
 }
 
 // chooseSnapshot finds the newest snapshot that is not damaged. If newer ones are
@@ -352,8 +371,7 @@ func (r *recovery) chooseSnapshot() error {
 
 // hasEntries reports whether the log has the entries from first to last.
 func (r *recovery) hasEntries(first, last uint64) bool {
-	n := len(r.entries)
-	return n > 0 && r.entries[0].Index <= first && last <= r.entries[n-1].Index
+	return r.report.First > 0 && r.report.First <= first && last <= r.report.Last
 }
 
 func (r *recovery) checkSnapshot(s snapshotFile) (*snapshotLayout, error) {

@@ -93,6 +93,9 @@ func (l *Log) Compact(index uint64) error {
 	if l.fs.Gone() { // DiskSpace reports that
 		return nil
 	}
+	if err := l.extendLoaded(0); err != nil { // Load may still follow
+		return err
+	}
 	if l.config.DisableSnapshotCheck {
 		index = min(index, l.snapshots.newestNamed())
 	} else {

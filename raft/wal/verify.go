@@ -55,9 +55,9 @@ func read(files disk.FS, dir string) (raft.State, Report, error) {
 		}
 		defer lock.Close()
 	}
-	r, err := recoverDir(files, dir, checkAll)
+	r, err := recoverDir(files, dir, checkAll, keepAll)
 	if err != nil {
 		return raft.State{}, Report{}, err
 	}
-	return raft.State{Hard: r.hard, Snapshot: r.report.Snapshot, Entries: r.entries}, r.report, r.checkEnd()
+	return r.state(), r.report, r.checkEnd()
 }
