@@ -88,6 +88,9 @@ func (c healthCheck) member(ctx context.Context, name string, leaderReport func(
 		}
 		return m
 	}
+	if leader.Flags&peer.ReportLate != 0 { // the news of a commit waits behind its entries, which is the leader's problem
+		r.Saved = max(r.Saved, c.index)
+	}
 	problem, _ := c.problem(r, slices.Contains(leader.Unheard, name))
 	return MemberHealth{
 		Node: name, Problem: problem, LastContact: r.Silence, Lag: c.index - min(c.index, r.Applied),

@@ -60,6 +60,7 @@ type replica struct {
 
 	ledUntil time.Duration // the end of the last term in which this node was the leader; 0 if none
 	stuck    bool          // see warnIfStuck
+	lateTerm uint64        // the last term that this node has led, if it was late at the last tick of it; otherwise 0
 
 	founders []core.Disk // the disks that entry 1 registers, if this process has applied it
 
@@ -79,6 +80,7 @@ type replica struct {
 	snapshots fetchState
 	retention retention
 	watchdog  watchdog
+	trials    trialSchedule
 	late      lateEntries
 	spaceCall *spaceCall // nil if none is running
 
@@ -269,6 +271,7 @@ func (r *replica) tick(out *outbox) {
 		r.checkProgress(now)
 		r.checkFiles(now)
 		r.warnIfStuck()
+		r.replaceLateLeader(now)
 		r.sampleBackgroundWork(now)
 		r.repeatFailedWork(now)
 		r.saver.unpark(false)

@@ -55,9 +55,14 @@ func (r *replica) isActive(now time.Duration, p core.PeerStatus) bool {
 }
 
 // isUnheard reports whether the group cannot rely on the replies of a peer. Confirmations commit
-// nothing, so they excuse missing replies for only one further election timeout.
+// nothing, so they excuse missing replies for only one further election timeout. A late leader
+// allows four, because its own messages are what arrives seldom.
 func (r *replica) isUnheard(now time.Duration, p core.PeerStatus) bool {
-	return !r.isActive(now, p) || now-p.LastReply > 2*r.config.Election
+	limit := 2 * r.config.Election
+	if r.isLateLeader() {
+		limit = 5 * r.config.Election
+	}
+	return !r.isActive(now, p) || now-p.LastReply > limit
 }
 
 // leaderSilence returns Status.LastContact. The caller holds mu.
@@ -99,6 +104,9 @@ func (r *replica) reportProgress() peer.Report {
 	}
 	if r.failure != nil || r.watchdog.warned || r.snapshots.fetching {
 		report.Flags |= peer.ReportStalled
+	}
+	if r.isLateLeader() {
+		report.Flags |= peer.ReportLate
 	}
 	if r.stopping.Load() {
 		report.Flags |= peer.ReportStopping

@@ -8,7 +8,8 @@ import (
 // Shutdown stops the node without failing a command. Call it after SIGTERM, when your service
 // has stopped taking requests. A leader first hands over to another voter, if one is running.
 // Then new commands and reads on this node get ErrClosed, while other nodes and clients turn to
-// the next leader. When the running ones have their results, Shutdown calls Close.
+// the next leader. When the running ones have their results, Shutdown calls Close. Only on a
+// leader whose commands have waited five election timeouts for a majority do they get ErrUncertain.
 //
 // Give ctx a deadline of several election timeouts, because commands wait if the group has no
 // majority. If ctx ends first, Shutdown closes the node and returns the error of ctx. Like

@@ -9,7 +9,7 @@ import (
 // Heartbeats travel in order with entries, so on a long or narrow link they can wait for longer than
 // an election timeout. If a reply is late, the leader therefore sends a MsgConfirm, which the driver
 // lets overtake other messages. It counts like a heartbeat for election timers, reads and leases. It
-// says nothing about the log, and it changes no term, vote or leader.
+// says nothing about the log, and it changes no term, vote or leader, unless late.go sets Force.
 
 // confirmationInterval returns the time after which a reply is late, and the time between two
 // requests for a confirmation.
@@ -93,6 +93,10 @@ func (c *Core) handleConfirm(m *Message) {
 	if c.role != Follower || m.Term != c.term || m.From != c.leader || c.isOtherGroup(m) {
 		return
 	}
+	if m.Force && c.mayCampaign() {
+		c.startElection(true)
+		return
+	}
 	c.lastConfirmation = c.now
 	c.electionDeadline = c.now + c.electionTimeout
 	c.leaderIsStuck = m.Hint != 0
@@ -124,7 +128,8 @@ func (c *Core) isStuck(p *peer, limit time.Duration) bool {
 }
 
 // StuckReason tells an operator that confirmations arrive, but that replication has made no progress
-// for five election timeouts. On a leader, it is empty while a majority makes progress.
+// for five election timeouts. A leader says so only if it lacks a majority that makes progress. It also
+// reports that entries have waited so long for their commit, until they wait less than three.
 func (c *Core) StuckReason() string {
 	const advice = "the link is overloaded or loses large packets, so check its bandwidth and MTU"
 	if c.role == Follower && c.leader != "" && c.leaderIsStuck && c.lastConfirmation > c.lastContact {
@@ -133,7 +138,7 @@ func (c *Core) StuckReason() string {
 	if stuck := c.stuckPeers(c.stuckTimeout()); len(stuck) > 0 {
 		return fmt.Sprintf("replication to %s is stuck, although small calls have arrived: %s", strings.Join(stuck, ", "), advice)
 	}
-	return ""
+	return c.lateReason()
 }
 
 // stuckPeers returns the followers that have been stuck for some time, unless a majority makes progress.

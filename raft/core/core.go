@@ -355,7 +355,11 @@ func (c *Core) handleNewerTerm(m *Message) bool {
 	case m.Kind == MsgVote && c.hasLiveLeader(m):
 		return false // section 4.2.3: a removed node must not disturb the group
 	}
+	forcedTransfer := c.leaderState.forcedTransfer
 	c.becomeFollower(m.Term, "")
+	if forcedTransfer {
+		c.letOthersCampaign()
+	}
 	return true
 }
 

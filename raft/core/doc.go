@@ -63,5 +63,6 @@
 //   - snapshot.go: snapshots and compaction (chapter 5)
 //   - reads.go: linearizable reads (6.4)
 //   - confirmation.go: how a leader keeps its followers while heartbeats wait behind data
+//   - late.go: a leader whose entries wait too long for a majority
 //   - disks.go: nodes that have lost their disks, which the dissertation does not allow
 package core

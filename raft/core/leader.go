@@ -25,6 +25,10 @@ type leaderState struct {
 	transferee       string // the node that is to become the leader; empty if none
 	transferDeadline time.Duration
 	leaseRevoked     bool // MsgTimeoutNow was sent; see hasLease
+	forcedTransfer   bool // a MsgConfirm with Force was sent, which also revokes the lease
+
+	history logHistory
+	late    bool // at the last heartbeat; see late.go
 
 	joiningVoters       []joiningVoter // in the order of their names
 	finishedChangeIndex uint64         // index of the last committed membership that was handled
@@ -107,12 +111,14 @@ func (c *Core) tickLeader() {
 // stepDown ends the leadership of a node that has lost its majority. If its entries were stuck, it lets
 // the others campaign first, because it would win with its longer log and be stuck again.
 func (c *Core) stepDown() {
-	wasStuck := len(c.stuckPeers(c.stuckTimeout()/2)) > 0
+	wasStuck := len(c.stuckPeers(c.stuckTimeout()/2)) > 0 || c.leaderState.forcedTransfer
 	c.becomeFollower(c.term, "")
 	if wasStuck {
-		c.electionDeadline += 3 * c.config.Election
+		c.letOthersCampaign()
 	}
 }
+
+func (c *Core) letOthersCampaign() { c.electionDeadline += 3 * c.config.Election }
 
 // hasQuorum reports whether a majority has replied within the last election timeout.
 func (c *Core) hasQuorum() bool {
@@ -154,6 +160,7 @@ func (c *Core) broadcastHeartbeat() {
 		}
 		c.sendHeartbeat(p)
 	}
+	c.checkBacklog()
 	c.releaseReads() // a leader without followers needs no replies
 }
 
@@ -301,6 +308,10 @@ func kthLargest(values []uint64, k int) uint64 {
 // TransferLeadership makes another voter the leader (section 3.10). Until then, Propose
 // returns ErrBusy. If the voter does not take over within an election timeout, this node
 // continues as the leader.
+//
+// With Config.Confirmations, a transfer goes on while entries have waited two election timeouts for
+// a majority and the voter keeps receiving them. After five, the voter campaigns without them if the
+// other nodes are a majority. Another one of these may then win.
 func (c *Core) TransferLeadership(now time.Duration, to string) error {
 	c.now = now
 	p := c.peer(to)

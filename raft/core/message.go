@@ -49,7 +49,8 @@ const (
 	// checksum of the sender's backup.
 	MsgOtherGroup MessageKind = 11
 	// MsgConfirm asks whether the receiver still follows the sender in Term: see
-	// Config.Confirmations. Hint is 1 if replication to the receiver is stuck.
+	// Config.Confirmations. Hint is 1 if replication to the receiver is stuck. With Force, it is a
+	// MsgTimeoutNow that overtakes entries. A receiver may ignore that flag.
 	MsgConfirm MessageKind = 12
 	// MsgConfirmReply says that it does. Otherwise there is no reply.
 	MsgConfirmReply MessageKind = 13

@@ -167,6 +167,10 @@ var plantedBugs = []mutant.Bug{
 		Name: "confirmations without progress", Seeds: 100, File: "confirmation.go",
 		Old: " || p.withoutProgress.elapsed(c.now) > c.confirmationLimit()", New: "",
 	},
+	{ // a late leader uses its lease after it has asked a voter to campaign
+		Name: "lease during a forced transfer", Seeds: 1000, File: "late.go",
+		Old: "l.leaseRevoked, l.forcedTransfer = true, true", New: "l.forcedTransfer = true",
+	},
 
 	// Snapshots.
 	{ // after a snapshot is installed, entries remain that contradict it

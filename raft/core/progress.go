@@ -72,6 +72,8 @@ type peer struct {
 	replyRequested        time.Duration // time of the last heartbeat that needed a reply
 	confirmationRequested time.Duration // time of the last MsgConfirm
 	lastConfirmation      time.Duration // time of the last MsgConfirmReply
+
+	waitsForDiskUntil time.Duration // see noticeDiskWait
 }
 
 // startProbing continues after the last entry that the peer has acknowledged.

@@ -36,6 +36,9 @@ func (c *Core) sendAppend(p *peer, always bool) {
 			limit = min(limit, catchUpBytes)
 		}
 		entries := c.log.slice(p.nextIndex, last, limit)
+		if c.waitsForLargerBatch(p, entries) {
+			return
+		}
 		always = false
 		c.send(Message{
 			Kind: MsgAppend, To: p.name, Term: c.term, Index: p.nextIndex - 1, LogTerm: term,
@@ -124,6 +127,7 @@ func (c *Core) replaceDisk(p *peer, m *Message) bool {
 // sends them again. Many rounds may be on their way at the same time.
 func (c *Core) handleHeartbeatReply(p *peer, m *Message) {
 	c.measureRoundTrip(p, m.Round)
+	c.noticeDiskWait(p, m)
 	if m.Round > p.probeRound {
 		p.probeSent = false
 	}

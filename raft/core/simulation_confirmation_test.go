@@ -33,6 +33,10 @@ func (n *simNode) receiveConfirmation(m *Message) {
 	c := n.core
 	contact, term, leader, commit := c.LastContact(), c.term, c.leader, c.commitIndex
 	c.Step(n.now(), m)
+	if m.Force && c.term > term {
+		n.w.coverage.forcedTransfers++
+		term, leader = term+1, ""
+	}
 	if c.LastContact() != contact || c.term != term || c.leader != leader || c.commitIndex != commit {
 		n.w.fail("a confirmation brings no data", "%s: %v", n.name, &simMessage{m})
 	}
@@ -77,9 +81,25 @@ func (w *simWorld) checkCongestion() {
 	if !leadsAfter(5) {
 		w.fail("a congested leader remains the leader", "%s of term %d; %s", l.name, term, w.describe())
 	}
+	if w.chance(0.5) {
+		w.forceTransfer(l)
+	}
 	if leadsAfter(8) {
 		w.fail("a stuck leader is replaced", "%s of term %d; %s", l.name, term, w.describe())
 	}
 	l.endCongestion()
 	w.waitFor("the members have the same log after a congestion", w.haveSameLog)
+}
+
+// forceTransfer lets a late leader hand over. From then on it hears nothing for an election timeout, and
+// is asked for reads.
+func (w *simWorld) forceTransfer(l *simNode) {
+	voters := slices.DeleteFunc(slices.Clone(l.core.Membership().Voters), func(name string) bool { return name == l.name })
+	w.transferTo(l, w.byName(voters[w.rng.IntN(len(voters))]))
+	for l.isLeader() && l.core.Transferee() != "" && !l.core.leaderState.forcedTransfer {
+		w.runUntil(w.loop.Now() + w.plan.election/1000)
+	}
+	w.eachOther(l, func(m *simNode) { w.loop.Cut(m.id, l.id) })
+	w.after(w.plan.election, func() { w.eachOther(l, func(m *simNode) { w.loop.Mend(m.id, l.id) }) })
+	w.keepReading(l)
 }

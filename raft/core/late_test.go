@@ -1,0 +1,84 @@
+package core
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// startLeaderWithBacklog returns a leader with leases that has sent 1,000 entries.
+func startLeaderWithBacklog(t *testing.T) *testNode {
+	config := testConfig
+	config.Confirmations, config.Lease = true, config.Election/2
+	s := startLeader(t, config)
+	_, err := s.Propose(s.now, make([]Entry, 1000))
+	require.NoError(t, err)
+	return s
+}
+
+// trickle lets followers acknowledge one entry for each heartbeat. It reports whether the leader has
+// asked one of them to campaign without the rest.
+func (s *testNode) trickle(d time.Duration, followers ...string) (forced bool) {
+	for end := s.now + d; s.now < end; {
+		s.nextHeartbeat()
+		forced = forced || slices.ContainsFunc(s.sent, func(m Message) bool { return m.Kind == MsgConfirm && m.Force })
+		for _, name := range followers {
+			s.receive(Message{Kind: MsgAppendReply, From: name, Term: s.term, Index: s.peer(name).matchIndex + 1, Round: s.leaderState.round})
+		}
+	}
+	return forced
+}
+
+func TestLateLeaderNamesTheCause(t *testing.T) {
+	s := startLeaderWithBacklog(t)
+	s.trickle(5*time.Second, "b")
+	require.Empty(t, s.StuckReason())
+	s.trickle(time.Second, "b")
+	require.Regexp(t, "more than 5s.*have not reached b, so.*silent.*: c$", s.StuckReason())
+	s.receive(Message{Kind: MsgHeartbeatReply, From: "b", Term: s.term, Index: s.LastIndex(), Hint: s.commitIndex})
+	require.Contains(t, s.StuckReason(), "the storage is too slow on b;")
+	s.receive(Message{Kind: MsgAppendReply, From: "b", Term: s.term, Index: s.LastIndex()})
+	require.Empty(t, s.StuckReason())
+}
+
+func TestLateLeaderHandsOverWithoutItsBacklog(t *testing.T) {
+	s := startLeaderWithBacklog(t)
+	s.trickle(2*time.Second, "b", "c")
+	require.NoError(t, s.TransferLeadership(s.now, "b"))
+	require.False(t, s.trickle(3*time.Second, "b", "c"))
+	require.True(t, s.hasLease())
+	require.True(t, s.trickle(time.Second, "b", "c"))
+	require.False(t, s.hasLease())
+	s.receive(Message{Kind: MsgVote, From: "b", Term: s.term + 1, Index: s.commitIndex, LogTerm: s.term, Force: true})
+	require.GreaterOrEqual(t, s.NextTick(), s.now+4*time.Second, "the others campaign first")
+}
+
+func TestLateLeaderSendsItsBacklogIfItsVoteIsNeeded(t *testing.T) {
+	s := startLeaderWithBacklog(t)
+	s.trickle(6*time.Second, "b")
+	require.NoError(t, s.TransferLeadership(s.now, "c"))
+	require.False(t, s.trickle(time.Second, "b"))
+	require.Empty(t, s.Transferee(), "c is down")
+	require.NoError(t, s.TransferLeadership(s.now, "b"))
+	require.False(t, s.trickle(20*time.Second, "b"))
+	require.Equal(t, MsgTimeoutNow, s.reply(Message{Kind: MsgAppendReply, From: "b", Term: s.term, Index: s.LastIndex()}).Kind)
+}
+
+func TestLeaderWithABacklogBatchesSmallEntries(t *testing.T) {
+	s := startLeaderWithBacklog(t)
+	sendsAtOnce := func(size int) bool {
+		_, err := s.Propose(s.now, []Entry{{Data: make([]byte, size)}})
+		require.NoError(t, err)
+		return s.peer("b").nextIndex > s.LastIndex()
+	}
+	s.trickle(time.Second, "b", "c")
+	require.True(t, sendsAtOnce(1))
+	s.trickle(time.Second, "b", "c")
+	require.False(t, sendsAtOnce(maxSmallAppend))
+	require.True(t, sendsAtOnce(1))
+	require.False(t, sendsAtOnce(1))
+	s.receive(Message{Kind: MsgAppendReply, From: "b", Term: s.term, Index: s.LastIndex() - 1})
+	require.Greater(t, s.peer("b").nextIndex, s.LastIndex())
+}

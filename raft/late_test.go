@@ -1,0 +1,50 @@
+package raft_test
+
+import (
+	"context"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+// A sizeLimitedTransport loses messages above 1,000 bytes without an error, as a proxy may.
+type sizeLimitedTransport struct{ transport.Transport }
+
+func (s sizeLimitedTransport) Send(to, service string, body []byte) error {
+	if len(body) > 1000 {
+		return nil
+	}
+	return s.Transport.Send(to, service, body)
+}
+
+func TestEntryThatIsTooLargeForThePathIsReported(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t := w.T()
+		var nodes []*raft.Node
+		for _, name := range abc {
+			n := must(raft.Start(raft.Config{
+				Transport: sizeLimitedTransport{w.Join(name)}, Storage: raft.NewMemoryStorage(), StateMachine: &recorder{}, Voters: abc,
+			}))
+			defer n.Close()
+			nodes = append(nodes, n)
+		}
+		require.NoError(t, nodes[0].Ready(t.Context()))
+		require.NoError(t, nodes[0].TransferLeadership(t.Context(), "a"))
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		_, err := nodes[0].Propose(ctx, make([]byte, 2000))
+		require.ErrorContains(t, err, "limits on the size of messages")
+		require.Contains(t, nodes[0].Status().BehindReason, "have not reached b, c")
+		require.Zero(t, must(nodes[1].Health(t.Context())).FailureTolerance)
+
+		time.Sleep(7 * time.Second) // the caller has given up, so another leader replaces the entry
+		require.Empty(t, nodes[0].Status().BehindReason)
+		_, err = nodes[0].Propose(t.Context(), []byte("small"))
+		require.NoError(t, err)
+	})
+}
