@@ -60,7 +60,8 @@ const (
 //   - The directory "state" has more than a backup, and has no file NEW_DISK.
 //   - The disk has elected the first leader of the group "state", which has begun without a backup.
 //   - The node has reached all members before this call. That lasts beyond the process only when each group
-//     that was started before has got its data, or is known to be new.
+//     that was started before has got its data, or is known to be new. It does not apply to a group
+//     that was closed while it waited for its data on the new disk.
 //
 // In the first process after raft.Restore of the group "state", a group with a backup ignores the last row.
 func (s *Server) StartGroup(config raft.Config) (*raft.Node, error) {

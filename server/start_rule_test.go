@@ -113,6 +113,7 @@ type history struct {
 	scene
 
 	restarted bool
+	beganNew  bool           // the disk counted as new for the group when that was last started
 	mayLack   bool           // a has a new disk, and has never had a reason to believe that the group is new
 	heard     raftguard.Data // the last answer that b can have given since the start of the group
 }
@@ -156,6 +157,7 @@ func (h *history) startProcess() {
 	require.NoError(h.t, err)
 	h.guard = newAddedGuard("a")
 	h.guard.activate(age)
+	h.beganNew = h.mayLack
 	h.startGroup()
 	env := guardEnvironment{
 		awaitPeers: func(context.Context) bool { return true }, findPeers: h.findPeers, ask: h.ask,
@@ -203,6 +205,7 @@ func (h *history) do(step string) decision {
 		h.startProcess()
 	case "reopen":
 		h.watch.Stop(h.own)
+		h.beganNew = h.beganNew && h.heard != raftguard.NoLog && h.heard != raftguard.EmptyLog
 		h.startGroup()
 	case "wait":
 		time.Sleep(restartTime)
@@ -227,7 +230,7 @@ func (h *history) check() decision {
 	trustsBackup := h.disk == "restored" && hasBackup && !h.restarted
 	mustWait := heardOfLog && (h.link != "down" || !hasBackup) ||
 		unheard && h.link == "silent" && h.isAnnounced() ||
-		unheard && h.role == "member" && h.mayLack && !trustsBackup
+		unheard && h.role == "member" && h.beganNew && !trustsBackup
 	d := h.guard.decide("shard", hasBackup)
 	isTrue := map[waitCause]bool{
 		noWait:         !mustWait,
@@ -235,7 +238,7 @@ func (h *history) check() decision {
 		logIsClosed:    h.link != "down" && h.heard == raftguard.ClosedLog,
 		dataIsDown:     h.link == "down" && heardOfLog,
 		serverIsSilent: h.link == "silent" && h.role != "no server",
-		memberIsDown:   h.link == "down" && h.role == "member" && unheard && h.mayLack && !trustsBackup,
+		memberIsDown:   h.link == "down" && h.role == "member" && unheard && h.beganNew && !trustsBackup,
 	}
 	if !isTrue[d.cause] {
 		h.t.Fatalf("%q: wrong decision %+v", h.steps, d)
@@ -280,17 +283,15 @@ func runHistory(t *testing.T, first scene, steps []string) {
 	}
 }
 
-func allScenes() (all []scene) {
-	var s scene
-	for _, s.disk = range []string{"old", "founder", "empty", "restored"} {
-		for _, s.own = range []raftguard.Data{raftguard.EmptyLog, raftguard.OnlyBackup} {
-			for _, s.link = range []string{"up", "silent", "down"} {
-				s.role, s.data = "no server", raftguard.NoLog
-				all = append(all, s)
-				for _, s.role = range []string{"member", "spare", "spare of release 6"} {
-					for _, s.data = range allAnswers {
-						all = append(all, s)
-					}
+func allScenes(disk string) (all []scene) {
+	s := scene{disk: disk}
+	for _, s.own = range []raftguard.Data{raftguard.EmptyLog, raftguard.OnlyBackup} {
+		for _, s.link = range []string{"up", "silent", "down"} {
+			s.role, s.data = "no server", raftguard.NoLog
+			all = append(all, s)
+			for _, s.role = range []string{"member", "spare", "spare of release 6"} {
+				for _, s.data = range allAnswers {
+					all = append(all, s)
 				}
 			}
 		}
@@ -315,17 +316,22 @@ func allHistories(s scene, choices []string, n int) (all [][]string) {
 
 // After its steps, each history follows the remedies until the group may begin.
 func TestGuardKeepsTheRuleAcrossRestarts(t *testing.T) {
-	count, choices, length := 0, []string{"restart", "up"}, 1
+	choices, length := []string{"restart", "up"}, 1
 	if *long {
 		choices, length = allSteps, 3
 	}
-	synctest.Test(t, func(t *testing.T) {
-		for _, first := range allScenes() {
-			for _, steps := range allHistories(first, choices, length) {
-				count++
-				runHistory(t, first, steps)
-			}
-		}
-	})
-	t.Log(count, "histories")
+	for _, disk := range []string{"old", "founder", "empty", "restored"} {
+		t.Run(disk, func(t *testing.T) {
+			count := 0
+			synctest.Test(t, func(t *testing.T) {
+				for _, first := range allScenes(disk) {
+					for _, steps := range allHistories(first, choices, length) {
+						count++
+						runHistory(t, first, steps)
+					}
+				}
+			})
+			t.Log(count, "histories")
+		})
+	}
 }
