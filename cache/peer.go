@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/parley-go/parley/internal/service"
 )
 
 var (
@@ -129,6 +131,9 @@ func (p *peer) fetchFailed(err error) {
 }
 
 func (p *peer) call(ctx context.Context, r request) (response, error) {
+	if r.kind != get {
+		ctx = service.WithSmallResponse(ctx)
+	}
 	data, err := p.cache.config.Transport.Call(ctx, p.name, p.cache.config.Service, r.encode())
 	if err != nil {
 		return response{}, err

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/codec"
+	"github.com/parley-go/parley/internal/service"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -71,7 +72,7 @@ type answeredInquiry struct {
 func (n *Node) callPeer(ctx context.Context, p *peer, call []byte, timeout time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	response, err := n.config.Transport.Call(ctx, p.name, n.signer.peerService, call)
+	response, err := n.config.Transport.Call(service.WithSmallResponse(ctx), p.name, n.signer.peerService, call)
 	switch {
 	case err == nil:
 		p.version.Store(peerCallVersion)

@@ -128,6 +128,10 @@ func (q *request) check() error {
 	return Group{Name: q.group, Concurrent: q.room, MaxDeliveries: q.lease.MaxDeliveries, Lease: time.Duration(q.lease.Lease), Window: q.window}.check()
 }
 
+// isSignOfLife reports whether a request asks for no messages, but only renews leases, reports results
+// or asks for the size of a late response.
+func (q *request) isSignOfLife() bool { return q.sizeOnly || q.op == opLease && q.room == 0 }
+
 func checkBodies(topic string, bodies ...[]byte) error {
 	if len(bodies) == 0 {
 		return errMalformed
@@ -155,6 +159,9 @@ func checkBodies(topic string, bodies ...[]byte) error {
 // each of two losses in a row. Consume renews its leases meanwhile, also those of the late messages.
 // That needs a transport on which small calls pass large ones, such as transport/tcp. On others,
 // and from a server of an earlier release, messages must arrive within their lease.
+//
+// A consumer keeps the messages that are on their way to it, even if another consumer is idle. If its
+// link suddenly becomes very slow, those messages can be handled a minute or more later than the others.
 //
 // The other calls make one attempt and return the error of the transport. If you repeat an
 // Append after transport.ErrUnreachable or a timeout, the message may be stored twice, unless it
@@ -201,6 +208,9 @@ func (c *Client) Close() error {
 func (c *Client) roundTrip(ctx context.Context, q *request) (r response, err error) {
 	callCtx, release := withCancelFrom(ctx, c.openCtx)
 	defer release()
+	if q.isSignOfLife() {
+		callCtx = services.WithSmallResponse(callCtx)
+	}
 	data, err := c.transport.Call(callCtx, c.node, service, q.encode())
 	if err == nil {
 		err = r.decode(data)

@@ -39,6 +39,7 @@ type conn struct {
 	// large message sends all later ones on the large stream, too. The node that
 	// has accepted the connection notes here which services have had a large response.
 	servicesOnLargeStream map[string]bool // the names of these services; guarded by small.queue.mu
+	hadFalseMark          atomic.Bool     // a request with smallResponseMark has had a large response
 	sentOnSmall           uint64          // messages sent on the small stream; guarded by small.queue.mu
 	// Each message on the large stream says how many messages were sent on the small stream
 	// before. The receiver handles those first.

@@ -46,7 +46,8 @@
 // A burst of calls waits while the peers read. Responses without room wait outside of the limit;
 // see [Config.MaxMemory]. While many wait for a peer, its further requests wait before their handlers
 // start. The stop function of Serve gives these responses 4 s. A large body that arrives waits up to
-// 4 s for room.
+// 4 s for room. The renewals of pubsub, the checks and invalidations of cache, and the inquiries of pbft
+// do not wait for large responses.
 //
 // If nothing is read for 4 s, or if more would have to wait, calls fail with an error that names
 // the limit. It is ErrOverflow if the handler has not run, and else ErrUnreachable. Send never

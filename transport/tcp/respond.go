@@ -42,10 +42,10 @@ func newBacklog() *backlog {
 }
 
 // answer runs the handler of a request, unless its caller has given up or does not read.
-// Large responses hold up only the services that have had one.
+// Large responses hold up only the services that have had one, and no request that is marked as small.
 func (c *conn) answer(r *request) {
 	mayStart := !c.small.holdsUpRequests() || c.small.waitToStart(r)
-	if mayStart && c.large.holdsUpRequests() && c.hasHadLargeResponse(r.name) {
+	if mayStart && c.large.holdsUpRequests() && r.mayHaveLargeResponse() {
 		mayStart = c.large.waitToStart(r)
 	}
 	if r.ctx.ended() {
@@ -157,6 +157,9 @@ func (r *request) queueResponse(status status, response []byte) {
 	h := header{kind: kindResponse, id: r.id, status: status}
 	if len(response) > maxSmall {
 		c.noteLargeResponse(r.name)
+		if r.markedSmall {
+			c.hadFalseMark.Store(true)
+		}
 	}
 	s := c.streamFor(len(response))
 	held := heldResponse{body: response}

@@ -81,6 +81,7 @@ func (c *consumer[M]) exchange(ctx, waiting context.Context, x *call[M]) error {
 				return err
 			}
 		case <-late:
+			c.window.pages = 1
 			c.pending = append(c.pending, x)
 			return errLate
 		case <-interrupted:

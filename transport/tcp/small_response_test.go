@@ -1,0 +1,63 @@
+package tcp_test
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/internal/service"
+	"github.com/parley-go/parley/transport"
+)
+
+func TestSignOfLifePassesTheLargeResponsesOfItsService(t *testing.T) {
+	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+		node, client := c.start("node", 0), c.start("client", 100*time.Millisecond)
+		node.Serve("page", func(ctx context.Context, from string, request []byte) ([]byte, error) {
+			if len(request) > 0 {
+				return request, nil
+			}
+			return c.servePage(ctx, from, request)
+		})
+		pages := burst(t.Context(), 80, client, "node", "page", nil)
+		time.Sleep(10 * time.Millisecond)
+		start := time.Now()
+		_, err := client.Call(service.WithSmallResponse(t.Context()), "node", "page", []byte("alive"))
+		require.NoError(t, err)
+		require.Zero(t, time.Since(start))
+		require.Empty(t, pages())
+	})
+}
+
+func TestRequestsWaitAfterAFalseMarkOfASmallResponse(t *testing.T) {
+	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+		c.start("node", 0)
+		client := c.start("client", stalledRead)
+		ctx, cancel := context.WithCancel(service.WithSmallResponse(t.Context()))
+		defer cancel()
+		for range 2 {
+			burst(ctx, 50, client, "node", "page", nil)
+			time.Sleep(time.Second)
+			require.EqualValues(t, 50, c.handled.Load())
+		}
+	})
+}
+
+func TestMarkOfASmallResponseLeavesTheMetadataUnchanged(t *testing.T) {
+	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+		node, client := c.start("node", 0), c.start("client", 0)
+		largest := transport.Metadata{"k": strings.Repeat("v", transport.MaxMetadata-5)}
+		for _, sent := range []transport.Metadata{nil, {"k": "v"}, largest} {
+			node.Serve("check", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+				assert.Equal(t, sent, transport.IncomingMetadata(ctx))
+				return nil, nil
+			})
+			ctx := service.WithSmallResponse(transport.WithMetadata(t.Context(), sent))
+			_, err := client.Call(ctx, "node", "check", nil)
+			require.NoError(t, err)
+		}
+	})
+}
