@@ -34,6 +34,10 @@ type Config struct {
 	// Otherwise it adds 0.8 s for each MiB in requests of that size, up to 2 MiB. These limits shrink
 	// in proportion to a Timeout below 1 s.
 	//
+	// The 6 s are for bursts. Requests are late after Timeout, two round trips and 0.8 s for each MiB.
+	// If they keep being late for more than 40% of the time, the primary loses the 6 s, at the earliest
+	// after 12 s. Status.Warning then names it.
+	//
 	// Default 1 s; from 10 ms to 1 h.
 	Timeout time.Duration
 	// CheckpointBatches and CheckpointBytes say after how many batches, and after how many

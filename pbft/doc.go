@@ -61,7 +61,9 @@
 //
 // A primary chooses the order of commands, and it stays if it is just fast enough. So a faulty one
 // can slow the group down to one batch for each [Config.Timeout], with the time that is added to it
-// for large requests. Members become primary in the order of their names, and k failed ones in a row
+// for large requests. A primary that keeps needing the time for bursts is replaced.
+//
+// Members become primary in the order of their names, and k failed ones in a row
 // cost 2^k-1 time-outs. So give members that can fail together, such as those of one site, names
 // that are far apart in that order.
 //

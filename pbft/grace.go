@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -37,6 +38,11 @@ func (g *grace) least(c *Config) time.Duration {
 	return transferTime(min(g.bulkBytes, core.MaxBatch), c.bulkUnit())
 }
 
+// usual is the time that the distance and the bytes explain, without a burst of other traffic.
+func (g *grace) usual(c *Config, roundTrip time.Duration) time.Duration {
+	return min(2*roundTrip, c.bulkUnit()) + transferTime(min(g.bytes, core.MaxBatch), c.bulkUnit())
+}
+
 // most applies while the primary and a quorum answer.
 func (g *grace) most(c *Config, roundTrip time.Duration) time.Duration {
 	if g.bytes+proposalOverhead > bulkSize {
@@ -58,11 +64,35 @@ func (n *Node) updateGrace() {
 			n.inquireOfAll(offers)
 		}
 	}
+	// The primary of a later view is new, and a node that recovers cannot judge any.
+	if n.core.View() == 0 && n.core.Ready() && !n.isTransferring() {
+		extra = n.limitGrace(extra, tick)
+	}
 	if !n.primaryAndQuorumVote() {
 		extra = g.least(&n.config)
 	}
 	g.ticks = int(extra / tick)
 	n.core.SetGrace(g.ticks)
+}
+
+// limitGrace books a tick on the account of the primary, and returns how much of extra that one gets.
+// A slow primary causes a backlog itself, and would otherwise get the grace for a burst with each batch.
+func (n *Node) limitGrace(extra, tick time.Duration) time.Duration {
+	l := &n.lateness
+	l.follow(n.core.Primary())
+	usual := n.grace.usual(&n.config, n.quorumRoundTrip())
+	allowed := n.config.Timeout + usual
+	if time.Duration(n.grace.waited)*tick < allowed.Truncate(tick) {
+		l.credit(tick)
+		return extra
+	}
+	l.charge(tick, maxLatenessUnits*n.config.bulkUnit())
+	if !l.exceeded {
+		return extra
+	}
+	n.slowPrimary.set(fmt.Errorf("%q was too slow as primary, so this node has asked for another one: requests kept waiting for more than %v",
+		n.signer.names[l.primary], allowed.Truncate(tick)))
+	return min(extra, usual)
 }
 
 // inquiryInterval returns half a time-out in ticks, and more while the node reaches no quorum.

@@ -22,8 +22,8 @@ type Status struct {
 	// its log. It is empty if all is well. The text is for people, and may change.
 	Problem string
 	// Warning says what needs attention even if the group still decides. It names the members
-	// that are silent or whose messages are rejected (see also Node.Peers), and a recent panic in
-	// Query. It clears by itself.
+	// that are silent or whose messages are rejected (see also Node.Peers), a primary that was
+	// too slow, and a recent panic in Query. It clears by itself.
 	Warning string
 	// QueryPanic is the part of Warning about a panic in Query.
 	QueryPanic string
@@ -59,6 +59,7 @@ func (n *Node) Status() Status {
 	problem, warning := n.describePeers()
 	s.Problem = cmp.Or(n.watch.problem(n.config.Timeout), joinProblems(problem, s.Problem))
 	s.QueryPanic = textOf(n.queryPanic.within(noticeTimeouts * n.config.Timeout))
+	warning = joinProblems(warning, textOf(n.slowPrimary.within(noticeTimeouts*n.config.Timeout)))
 	s.Warning = joinProblems(warning, s.QueryPanic)
 	if storageErr != nil {
 		s.StorageErr, s.Warning = jsonerror.Wrap(storageErr), joinProblems(storageErr.Error(), s.Warning)
