@@ -99,16 +99,26 @@ func (c *cell) logger() *slog.Logger {
 	return slog.New(slog.NewTextHandler(c, &slog.HandlerOptions{Level: slog.LevelWarn}))
 }
 
-// runCell checks the promise. It sends one message alone, and then an even load for 8 s.
+// loadTime is the length of the even load of a cell.
+const loadTime = 8 * time.Second
+
+// runCell checks the promise on separate links with a steady rate.
 func runCell(t *testing.T, label string, p protocol, size int, l link) {
-	t.Run(fmt.Sprintf("%s/%s%dB,%v,%vMbit", p.name, label, size, l.rtt, l.mbit), func(t *testing.T) {
+	runVariedCell(t, label, p, size, l, variation{})
+}
+
+// runVariedCell checks the promise. It sends one message alone, and then an even load.
+func runVariedCell(t *testing.T, label string, p protocol, size int, l link, v variation) {
+	t.Run(fmt.Sprintf("%s/%s%dB,%v,%vMbit%v", p.name, label, size, l.rtt, l.mbit, v), func(t *testing.T) {
 		onCell(t, l, size, func(c *cell) {
+			v.setRate(c.network, l.mbit*max(v.dropFactor, 1))
 			op := p.start(c)
 			gap := c.gap(p)
-			count := 1 + max(int(8*time.Second/gap), 1)
+			count := 1 + max(int(loadTime/gap), 1)
 			c.checkTraffic(count*p.copies*size, func() {
 				c.checkOperation(p, op, 0)
 				pause(3 * time.Second)
+				time.AfterFunc(v.dropAfter, func() { v.setRate(c.network, l.mbit) })
 				var operations sync.WaitGroup
 				for i := 1; i < count; i++ {
 					operations.Go(func() { c.checkOperation(p, op, i) })

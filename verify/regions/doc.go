@@ -2,11 +2,15 @@
 //
 // Its tests run each protocol over transport/tcp in virtual time. A cell is one protocol with one
 // size of message on one link. TestCorners runs the cells at the limits of the promise, and
-// TestDrawnCells draws the round trip, the rate and the size from seeds. Both run a sample by default:
+// TestDrawnCells draws the round trip, the rate and the size from seeds. It also draws whether the
+// links of a node share an uplink, and whether the rate drops during the load. Both run a sample by
+// default:
 //
 //	go test ./regions -all -run Corners/raft-leader
 //	SIM_SEEDS=2000 go test ./regions -run Drawn
 //	SIM_SEED=365 SIM_SEEDS=1 go test ./regions -v -run Drawn
+//
+// The tests TestDrawnSlow… leave the promise: the uplink of one node becomes too narrow for its load.
 //
 // A seed fixes the cell, but not the timers of the protocol or the order of goroutines. The tests
 // TestGuard… check the opposite cases, which longer timeouts or further services would break.

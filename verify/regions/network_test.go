@@ -30,6 +30,15 @@ func (l link) transferTime(size int) time.Duration {
 // A route is one direction between two nodes.
 type route struct{ from, to string }
 
+// A bottleneck limits the rate of a route. Routes whose bottlenecks have the same id share that rate.
+type bottleneck struct {
+	id   route
+	mbit float64
+}
+
+// uplink returns the bottleneck that all routes from a node share.
+func uplink(node string, mbit float64) bottleneck { return bottleneck{route{from: node}, mbit} }
+
 // A write is what a node has sent on a connection at one time.
 type write struct {
 	route
@@ -37,8 +46,8 @@ type write struct {
 	idle time.Duration // since the last write in this direction of the connection
 }
 
-// A network joins nodes in virtual time. The connections of a route share its rate evenly. Nothing is
-// lost, and there is no slow start and no socket buffer, so a real network is harder.
+// A network joins nodes in virtual time. The connections of a bottleneck share its rate evenly. Nothing
+// is lost, and there is no slow start and no socket buffer, so a real network is harder.
 type network struct {
 	link
 	t         *testing.T
@@ -47,10 +56,12 @@ type network struct {
 	authority *tcp.Authority
 	closers   []func() error
 	allow     func(peer, service string, oneWay bool) bool
+	maxMemory int64 // of the nodes that join; 0 is the default
 
 	mu        sync.Mutex
 	listeners map[string]*listener
-	busyUntil map[route]time.Time
+	layout    func(route) bottleneck
+	busyUntil map[route]time.Time // by bottleneck
 	hangs     func(write) bool
 }
 
@@ -62,6 +73,7 @@ func onNetwork(t *testing.T, l link, f func(t *testing.T, w *network)) {
 			t:         t,
 			authority: must(tcp.NewAuthority()),
 			listeners: map[string]*listener{},
+			layout:    func(r route) bottleneck { return bottleneck{r, l.mbit} },
 			busyUntil: map[route]time.Time{},
 			hangs:     func(write) bool { return false },
 		}
@@ -80,6 +92,13 @@ func (w *network) close() {
 		_ = f()
 	}
 	pause(time.Minute) // until the links are empty
+}
+
+// setLayout changes the bottlenecks, also for open connections. The network calls f with mu held.
+func (w *network) setLayout(f func(route) bottleneck) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.layout = f
 }
 
 // hangIf makes a direction of a connection deliver nothing more, from the first write for which f is true.
@@ -103,10 +122,11 @@ func (w *network) bytesPerSecond(d time.Duration) float64 {
 // join starts a transport with TLS and default settings, whose address is its name.
 func (w *network) join(name string) *tcp.Transport {
 	node := must(tcp.Listen(name, "", tcp.Config{
-		TLS:      must(must(w.authority.Issue(name)).TLS()),
-		Listener: w.listen(&net.UnixAddr{Name: name, Net: "pipe"}),
-		Allow:    w.allow,
-		Dial:     func(_ context.Context, to string) (net.Conn, error) { return w.dial(name, to) },
+		TLS:       must(must(w.authority.Issue(name)).TLS()),
+		Listener:  w.listen(&net.UnixAddr{Name: name, Net: "pipe"}),
+		MaxMemory: w.maxMemory,
+		Allow:     w.allow,
+		Dial:      func(_ context.Context, to string) (net.Conn, error) { return w.dial(name, to) },
 	}))
 	w.closeLater(node.Close)
 	return node
@@ -155,11 +175,11 @@ func (w *network) carry(in, out net.Conn, r route) {
 	defer close(packets)
 	go deliver(packets, out)
 
-	buffer := make([]byte, min(int(w.mbit*1600), 32<<10)) // a packet takes at most 13 ms
+	buffer := make([]byte, 32<<10)
 	hung := false
 	for {
 		idleSince := time.Now()
-		n, err := in.Read(buffer)
+		n, err := in.Read(buffer[:min(w.packetSize(r), len(buffer))])
 		if err != nil {
 			break
 		}
@@ -177,13 +197,21 @@ func (w *network) carry(in, out net.Conn, r route) {
 	}
 }
 
+// packetSize returns the bytes that a route carries in 13 ms.
+func (w *network) packetSize(r route) int {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return int(min(w.mbit, w.layout(r).mbit) * 1600)
+}
+
 // transmit waits until the route has taken a write, and reports whether the connection hangs at it.
 func (w *network) transmit(x write) (hangs bool) {
 	w.bytes.Add(int64(x.size))
 	w.mu.Lock()
 	hangs = w.hangs(x)
-	wait := max(time.Until(w.busyUntil[x.route]), 0) + w.transferTime(x.size)
-	w.busyUntil[x.route] = time.Now().Add(wait)
+	b := w.layout(x.route)
+	wait := max(time.Until(w.busyUntil[b.id]), 0) + link{mbit: b.mbit}.transferTime(x.size)
+	w.busyUntil[b.id] = time.Now().Add(wait)
 	w.mu.Unlock()
 	pause(wait)
 	return hangs

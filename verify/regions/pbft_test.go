@@ -156,3 +156,31 @@ func pbftCatchUp(snapshot bool) func(*cell, int) func(context.Context) error {
 		}
 	}
 }
+
+// The largest messages of another service take half of each link of the primary, so every second
+// batch is late. That is within the promise, however long it lasts.
+func TestGuardPBFTKeepsItsPrimaryBesideALastingLoad(t *testing.T) {
+	links, length := []link{{2 * ms, 10}}, time.Minute
+	if *all {
+		links, length = append(links, hardestLink), 5*time.Minute
+	}
+	for _, l := range links {
+		onCell(t, l, fullMessage, func(c *cell) {
+			g := c.watchedPBFTGroup(nil)
+			c.setUp(g.propose(40_000))
+			primary := g.primary()
+			body := c.body(0)
+			for began := time.Now(); time.Since(began) < length; {
+				next := time.After(promisedLoad.transferTime(c.size + 2*40_000))
+				for name := range g.nodes {
+					if name != primary {
+						require.NoError(c.t, g.transports[primary].Send(name, "other", body))
+					}
+				}
+				c.setUp(g.propose(40_000))
+				c.setUp(g.propose(40_000))
+				<-next
+			}
+		})
+	}
+}

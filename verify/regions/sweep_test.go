@@ -105,7 +105,7 @@ func TestDrawnCells(t *testing.T) {
 		random := rand.New(rand.NewPCG(uint64(seed), 0))
 		p := protocols[seed%len(protocols)]
 		size := int(drawBetween(random, 100, float64(p.largest)))
-		runCell(t, fmt.Sprint("seed=", seed, ","), p, size, drawLink(random))
+		runVariedCell(t, fmt.Sprint("seed=", seed, ","), p, size, drawLink(random), drawVariation(random))
 	}
 }
 
