@@ -63,6 +63,9 @@
 //     writes, and without a sign of a failure, they copy only every 30 seconds. For
 //     this, a node keeps each of its keys in memory, with about 110 bytes more, unless its
 //     Storage is that of pebble.
+//   - Writes of one key share no sync of the disk, and reads of that key wait for them.
+//   - A node has at most 2,048 writes or 64 MiB in its Storage at once. Further writes wait for
+//     up to Config.Timeout. A slow owner gets the copies that it has skipped by repair.
 //   - A read checks only one copy for damage. A node reads all its records once a day.
 //   - A deleted key takes space for an hour, and for as long as any member is down.
 //     Remove members that are gone for good.

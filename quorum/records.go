@@ -21,6 +21,7 @@ type records struct {
 	storage  Storage
 	index    hashtree.Index
 	memory   *memoryIndex // the index, or nil for an indexedStorage
+	writes   writeLimit
 	damaged  damagedKeys
 	failures atomic.Uint64         // updates that have failed
 	writeErr atomic.Pointer[error] // of the latest write to storage; nil if it succeeded
@@ -39,7 +40,7 @@ type keyLock struct {
 }
 
 func newRecords(storage Storage, logger *slog.Logger) *records {
-	r := &records{storage: storage, logger: logger, updates: map[string]keyLock{}, onDamage: func() {}}
+	r := &records{storage: storage, writes: newWriteLimit(), logger: logger, updates: map[string]keyLock{}, onDamage: func() {}}
 	if indexed, ok := storage.(indexedStorage); ok {
 		r.index = indexed.Index()
 	} else {
@@ -207,6 +208,11 @@ func (r *records) updateAfter(ctx context.Context, key string, read func(key str
 		r.setIndex(key, record)
 		return record, false, nil
 	}
+	// The key is locked first, so that all writes of one key take only one place.
+	if err := r.writes.acquire(ctx, record); err != nil {
+		return Record{}, false, err
+	}
+	defer r.writes.release(record)
 	err = r.write(key, record)
 	return record, err == nil, err
 }
