@@ -38,10 +38,23 @@ func (l largeReply) pieceAt(r request, length int) ([]byte, error) {
 type download struct {
 	reply largeReply
 	delta *record // of the last piece that was not an opening
-	used  time.Time
+
+	// Each part expires on its own, so that the use of one does not keep the other.
+	replyUsed, deltaUsed time.Time
 }
 
-// downloadOf returns the download of a caller, and keeps it longer. The caller holds mu.
+// expire frees the parts that are no longer fetched, and reports whether none is left.
+func (d *download) expire() (isEmpty bool) {
+	if time.Since(d.replyUsed) > replyLifetime {
+		d.reply = largeReply{}
+	}
+	if time.Since(d.deltaUsed) > replyLifetime {
+		d.delta = nil
+	}
+	return d.reply.data == nil && d.delta == nil
+}
+
+// downloadOf returns the download of a caller. The caller holds mu.
 func (s *Store[S]) downloadOf(node string) (*download, error) {
 	if s.downloads[node] == nil {
 		if len(s.downloads) >= maxPeers {
@@ -49,7 +62,6 @@ func (s *Store[S]) downloadOf(node string) (*download, error) {
 		}
 		s.downloads[node] = &download{}
 	}
-	s.downloads[node].used = time.Now()
 	return s.downloads[node], nil
 }
 
@@ -67,7 +79,7 @@ func (s *Store[S]) firstPiece(ctx context.Context, to string, r request, data []
 	if err != nil {
 		return nil, err
 	}
-	d.reply = large
+	d.reply, d.replyUsed = large, time.Now()
 	return large.pieceAt(r, pieceBytes)
 }
 
@@ -78,6 +90,7 @@ func (s *Store[S]) nextPiece(to string, r request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.replyUsed = time.Now()
 	return d.reply.pieceAt(r, pieceBytes)
 }
 
@@ -89,6 +102,7 @@ func (s *Store[S]) pieceOfDelta(to string, r request) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	d.deltaUsed = time.Now()
 	delta := s.history.deltas[r.delta]
 	if d.delta != nil && d.delta.position == r.delta {
 		delta = d.delta
@@ -107,5 +121,5 @@ func (s *Store[S]) pieceOfDelta(to string, r request) ([]byte, error) {
 
 // expireDownloads frees the replies that are no longer fetched. The caller holds mu.
 func (s *Store[S]) expireDownloads() {
-	maps.DeleteFunc(s.downloads, func(_ string, d *download) bool { return time.Since(d.used) > replyLifetime })
+	maps.DeleteFunc(s.downloads, func(_ string, d *download) bool { return d.expire() })
 }
