@@ -26,7 +26,7 @@ func (s stallingStorage) Put(key string, r quorum.Record) error {
 
 // The disk of one owner stalls during fewer or more writes than a node gives its Storage at once.
 func TestQuorumStalledOwner(t *testing.T) {
-	realSituations(t, "quorum/stall", 4, func(t *testing.T, s *situation) {
+	simulatedSituations(t, "quorum/stall", 4, func(t *testing.T, s *situation) {
 		writes := s.size(1500, 5000)
 		length := s.span(time.Second, 20*time.Second)
 		s.say("one disk stalls for %v, during %d writes", length, writes)
@@ -47,7 +47,7 @@ func TestQuorumStalledOwner(t *testing.T) {
 			s.cost("calls_failed", float64(failed.Load()))
 			s.cost("goroutines", float64(runtime.NumGoroutine()))
 			close(resume)
-			time.Sleep(5 * time.Second)
+			time.Sleep(40 * time.Second) // repair may leave recent writes alone for 30 s
 			s.cost("copies_lost", float64(writes-stores[0].Stats().Keys))
 			for _, store := range stores {
 				store.Close()
