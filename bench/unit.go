@@ -14,8 +14,8 @@ const (
 // isRate reports whether a unit is a rate.
 func isRate(unit string) bool { return strings.HasSuffix(unit, "/s") }
 
-// moreIsBetter reports whether a unit is a rate, or the share of the rate of a link.
-func moreIsBetter(unit string) bool { return isRate(unit) || unit == "%-of-link" }
+// moreIsBetter reports whether a unit is a rate, or a share of the highest possible rate.
+func moreIsBetter(unit string) bool { return isRate(unit) || strings.HasPrefix(unit, "%-of-") }
 
 // oneIsBest reports whether values of a unit should be as close to 1 as possible.
 func oneIsBest(unit string) bool { return strings.HasSuffix(unit, "/ideal") }
