@@ -36,7 +36,7 @@ type cell struct {
 	callers  callers
 	cold     bool // the overload begins with the first call
 	long     bool // it lasts for 15 minutes
-	large    bool // a queue that sees deadlines has room for 10,000 calls instead of its default
+	large    bool // the queue may stay long: it has room for 10,000 calls, or a long WaitTarget
 }
 
 func (c cell) String() string {

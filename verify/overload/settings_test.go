@@ -42,12 +42,16 @@ func (c cell) bulkhead() breaker.Guard {
 func (c cell) adaptive() breaker.Guard {
 	// No limit falls below one call, so one call of each guard has to fit.
 	maxLatency := max(min(500*ms, c.timeout/4), 2*c.alone(), c.timeFor(c.guards))
-	return must(breaker.NewAdaptive(breaker.AdaptiveConfig{
+	config := breaker.AdaptiveConfig{
 		Algorithm: breaker.Gradient{MaxLatency: maxLatency},
 		Initial:   min(20, max(c.callsIn(maxLatency)/c.guards, 1)),
 		WaitFor:   min(3*time.Second, c.timeout*7/10-maxLatency),
 		Waiting:   10_000,
-	}))
+	}
+	if c.large {
+		config.WaitTarget = config.WaitFor * 2 / 3 // as in examples/service
+	}
+	return must(breaker.NewAdaptive(config))
 }
 
 // defaultAdaptive is the only guard of a service that stops a call when its caller gives up.
