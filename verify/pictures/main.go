@@ -41,6 +41,7 @@ var pictures = []picture{
 	{"vclock.svg", drawVectorClocks},
 	{"crdt.svg", drawCRDT},
 	{"layers.svg", drawLayers},
+	{"overload.svg", drawOverload},
 }
 
 // render runs the picture in a new simulation, and returns its SVG.
