@@ -16,8 +16,8 @@ func (h *Host) watchIfEmpty(n *Node) {
 	if h.guard == nil {
 		return
 	}
-	if own := describeData(n.local.reportProgress()); own != raftguard.Committed {
-		n.watch = h.guard.WatchEmptyGroup(n.config.Group, own)
+	if describeData(n.local.reportProgress()) != raftguard.Committed {
+		n.watch = h.guard.WatchEmptyGroup(n.config.Group)
 	}
 }
 

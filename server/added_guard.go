@@ -19,9 +19,9 @@ import (
 // An addedGuard has an inquiry for each added group that has no data on this node. Only its goroutines call
 // other parts, and never with mu, because a raft.Node calls the guard with its own lock.
 type addedGuard struct {
-	node string
-	wake chan struct{}
-	disk diskAge // set by activate
+	node   string
+	wake   chan struct{}
+	marked bool // the disk had the newDiskMark at the start; set by activate
 
 	mu        sync.Mutex
 	active    bool                // the groups of the server have started, so all later ones are added
@@ -61,8 +61,8 @@ func (t guardedTransport) Unguarded() transport.Transport { return t.Transport }
 func (t guardedTransport) HasLog(group string) bool { return t.logs.exists(group) }
 
 // WatchEmptyGroup is called when a node starts without data, or with only a backup.
-func (t guardedTransport) WatchEmptyGroup(group string, own raftguard.Data) raftguard.Watch {
-	return t.guard.watch(group, own)
+func (t guardedTransport) WatchEmptyGroup(group string) raftguard.Watch {
+	return t.guard.watch(group)
 }
 
 func newAddedGuard(node string) *addedGuard {
@@ -73,22 +73,21 @@ func newAddedGuard(node string) *addedGuard {
 }
 
 // activate makes the guard watch the groups that start from now on.
-func (g *addedGuard) activate(disk diskAge) {
+func (g *addedGuard) activate(marked bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.active = true
-	g.disk = disk
-	g.joinedEmpty, g.newDisk = disk != diskIsOld, disk != diskIsOld
+	g.marked = marked
+	g.joinedEmpty, g.newDisk = marked, marked
 }
 
-func (g *addedGuard) watch(group string, own raftguard.Data) raftguard.Watch {
+func (g *addedGuard) watch(group string) raftguard.Watch {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if !g.active {
 		return raftguard.Watch{}
 	}
-	restoredTogether := g.disk == diskIsRestored && own == raftguard.OnlyBackup // so the backup is no leftover
-	q := newInquiry(g.newDisk && !restoredTogether || g.lacking[group])
+	q := newInquiry(g.newDisk || g.lacking[group])
 	delete(g.lacking, group)
 	early := !g.hasAsked // the node may have restarted without the storage of this group
 	g.inquiries[group] = q
@@ -134,14 +133,14 @@ func (g *addedGuard) decide(group string, hasBackup bool) decision {
 func (g *addedGuard) run(ctx context.Context, env guardEnvironment) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
-	if g.disk == diskIsOld && !g.awaitInquiry(ctx) {
+	if !g.marked && !g.awaitInquiry(ctx) {
 		return
 	}
 	if !env.awaitPeers(ctx) {
 		return
 	}
 	switch {
-	case g.disk == diskIsOld:
+	case !g.marked:
 	case env.isFounder():
 		g.endNewDisk(true)
 		env.removeMark()

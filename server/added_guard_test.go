@@ -117,7 +117,7 @@ func (s *site) restoreGroup(name, group string, m raft.Membership, backup []byte
 	require.NoError(s.T(), log.Close())
 }
 
-func TestRestoredDiskWaitsForAMemberOnlyWithAnEmptyGroup(t *testing.T) {
+func TestRestoredDiskWaitsForNoMemberThatIsDown(t *testing.T) {
 	simulate(t, 1, abc[:1], nil, func(t *testing.T, s *site) {
 		state, shard := s.backUp(s.servers["a"].Node), s.backUp(s.growShard()["a"])
 		s.crash("a")
@@ -126,12 +126,11 @@ func TestRestoredDiskWaitsForAMemberOnlyWithAnEmptyGroup(t *testing.T) {
 		s.restoreGroup("a", "state", raft.Membership{Voters: abc[:1], Learners: []string{"b"}}, state)
 		s.restoreGroup("a", "shard", raft.Membership{Voters: abc[:1]}, shard)
 		s.start("a")
+		s.restart("a")
 		require.Equal(t, "2", s.count(s.startShard("a"), time.Minute))
 
 		other, err := s.servers["a"].StartGroup(raft.Config{Group: "other", StateMachine: &counter{}, Voters: abc[:1]})
 		require.NoError(t, err)
-		s.requireWaiting(other, `\["b"\] have not told.*remove them`)
-		require.NoError(t, s.servers["a"].Node.Remove(s.within(time.Minute), "b"))
 		require.Equal(t, "1", s.count(other, time.Minute))
 	})
 }

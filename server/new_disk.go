@@ -22,32 +22,19 @@ type newDiskMark struct {
 	logger *slog.Logger
 }
 
-// A diskAge is what the directory of the group "state" says about the disk at the start of a process.
-type diskAge int
-
-const (
-	diskIsNew      diskAge = iota // the log is empty, or the mark is set
-	diskIsRestored                // new, and an operator has just restored a backup onto it
-	diskIsOld                     // the log has data, and the mark is not set
-)
-
-// update sets the mark unless the log proves that the disk is old. Call it before the node starts.
-func (m newDiskMark) update(log wal.Report) (age diskAge, err error) {
+// update sets the mark if the log is empty, and reports whether it is set. Call it before the node starts.
+func (m newDiskMark) update(log wal.Report) (isSet bool, err error) {
 	_, err = m.files.Stat(m.path())
 	if errors.Is(err, fs.ErrNotExist) {
-		switch {
-		case log.Last == 0 && log.Snapshot.Index == 0:
-		case log.Last == 0 && log.Snapshot.Registry.Group == 0: // no group has continued the snapshot
-			age = diskIsRestored
-		default:
-			return diskIsOld, nil
+		if log.Last > 0 || log.Snapshot.Index > 0 {
+			return false, nil
 		}
 		err = m.create()
 	}
 	if err != nil {
-		return age, fmt.Errorf("the mark of a new disk: %w", err)
+		return false, fmt.Errorf("the mark of a new disk: %w", err)
 	}
-	return age, nil
+	return true, nil
 }
 
 func (m newDiskMark) create() error {

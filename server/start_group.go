@@ -57,13 +57,14 @@ const (
 //
 // A disk counts as new, also after a restart, until one of these disproves it:
 //
-//   - The directory "state" has more than a backup, and has no file NEW_DISK.
+//   - The directory "state" has data, also from raft.Restore, and has no file NEW_DISK.
 //   - The disk has elected the first leader of the group "state", which has begun without a backup.
 //   - The node has reached all members before this call. That lasts beyond the process only when each group
 //     that was started before has got its data, or is known to be new. It does not apply to a group
 //     that was closed while it waited for its data on the new disk.
 //
-// In the first process after raft.Restore of the group "state", a group with a backup ignores the last row.
+// A server of release 6 that is no member of "state" counts only once it has answered, because gossip
+// does not show that it is a server.
 func (s *Server) StartGroup(config raft.Config) (*raft.Node, error) {
 	check := validate.New(ErrInvalid, "raft.Config")
 	check.Field(isGroupName(config.Group), "Group", fmt.Sprintf("%q", config.Group), fmt.Sprintf(groupNameRule, raft.MaxGroup))

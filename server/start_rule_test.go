@@ -153,10 +153,10 @@ func (h *history) startProcess() {
 	case h.disk == "restored":
 		log.Snapshot = raft.SnapshotInfo{Index: 1e12}
 	}
-	age, err := h.mark.update(log)
+	marked, err := h.mark.update(log)
 	require.NoError(h.t, err)
 	h.guard = newAddedGuard("a")
-	h.guard.activate(age)
+	h.guard.activate(marked)
 	h.beganNew = h.mayLack
 	h.startGroup()
 	env := guardEnvironment{
@@ -173,7 +173,7 @@ func (h *history) startProcess() {
 }
 
 func (h *history) startGroup() {
-	h.watch, h.heard = h.guard.watch("shard", h.own), raftguard.Unknown
+	h.watch, h.heard = h.guard.watch("shard"), raftguard.Unknown
 }
 
 var allSteps = []string{"restart", "reopen", "up", "silent", "down", "remove", "run", "close", "wipe"}
@@ -227,10 +227,9 @@ func (h *history) check() decision {
 	hasBackup := h.own == raftguard.OnlyBackup
 	heardOfLog := isMore(h.heard, hasBackup) || h.heard == raftguard.ClosedLog
 	unheard := h.heard == raftguard.Unknown
-	trustsBackup := h.disk == "restored" && hasBackup && !h.restarted
 	mustWait := heardOfLog && (h.link != "down" || !hasBackup) ||
 		unheard && h.link == "silent" && h.isAnnounced() ||
-		unheard && h.role == "member" && h.beganNew && !trustsBackup
+		unheard && h.role == "member" && h.beganNew
 	d := h.guard.decide("shard", hasBackup)
 	isTrue := map[waitCause]bool{
 		noWait:         !mustWait,
@@ -238,12 +237,12 @@ func (h *history) check() decision {
 		logIsClosed:    h.link != "down" && h.heard == raftguard.ClosedLog,
 		dataIsDown:     h.link == "down" && heardOfLog,
 		serverIsSilent: h.link == "silent" && h.role != "no server",
-		memberIsDown:   h.link == "down" && h.role == "member" && unheard && h.beganNew && !trustsBackup,
+		memberIsDown:   h.link == "down" && h.role == "member" && unheard && h.beganNew,
 	}
 	if !isTrue[d.cause] {
 		h.t.Fatalf("%q: wrong decision %+v", h.steps, d)
 	}
-	if h.answers() && (trustsBackup || h.data == raftguard.NoLog || h.data == raftguard.EmptyLog) {
+	if h.answers() && (h.data == raftguard.NoLog || h.data == raftguard.EmptyLog) {
 		h.mayLack = false
 	}
 	return d
@@ -265,7 +264,7 @@ func (h *history) remedy(cause waitCause) []string {
 }
 
 func runHistory(t *testing.T, first scene, steps []string) {
-	h := &history{t: t, scene: first, steps: []string{fmt.Sprintf("%+v", first)}, mayLack: first.disk == "empty" || first.disk == "restored"}
+	h := &history{t: t, scene: first, steps: []string{fmt.Sprintf("%+v", first)}, mayLack: first.disk == "empty"}
 	h.mark = newDiskMark{files: faultdisk.New(1), dir: "state", logger: slog.Default()}
 	require.NoError(t, h.mark.files.MakeDir(h.mark.dir))
 	h.startProcess()

@@ -43,7 +43,7 @@ type Host interface {
 	// HasLog reports whether the disk may have data of a group that the host does not run.
 	HasLog(group string) bool
 	// WatchEmptyGroup is called for a node that starts with an EmptyLog or with OnlyBackup.
-	WatchEmptyGroup(group string, own Data) Watch
+	WatchEmptyGroup(group string) Watch
 }
 
 // A Watch connects a node that has started without committed entries to its Host.
