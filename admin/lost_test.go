@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -39,9 +40,9 @@ func startReplicatedOn(w *sim.World, a *sim.Transport) storingPart {
 	log := closed(w.T(), must(wal.Open("/data", wal.Config{Machine: a})))
 	config := replicate.Config{Transport: a, Service: "tags", Peers: []string{"a"}, Storage: log}
 	store := closed(w.T(), must(replicate.Start(crdt.NewORSet[string], config)))
-	n := 0
+	var writes atomic.Int64
 	return storingPart{admin.Replicated("part", store), func(ctx context.Context) error {
-		n++
+		n := writes.Add(1)
 		return store.Update(ctx, "set", func(s *crdt.ORSet[string]) { s.Add(fmt.Sprintf("%1000d", n)) })
 	}}
 }
