@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/parley-go/parley/breaker"
@@ -56,15 +57,15 @@ func drawOverloadAxes(c *canvas) {
 // drawGoodput offers each load to a new pool, and draws the successes after its queue has filled.
 func drawGoodput(c *canvas, class color, protect func(pool openloop.Call) openloop.Call) {
 	const settled, end = 15 * time.Second, 45 * time.Second
-	var line string
+	var line strings.Builder
 	var points canvas
 	for _, load := range []int{25, 50, 70, 90, 110, 140, 200, 500, 1000} {
 		service := protect(openloop.Pool(poolWorkers, openloop.Work(1, poolCallTime)))
 		results := openloop.Offer(1, callerTimeout, service, openloop.Phase{Rate: float64(load), Length: end})
 		x, y := loadX(load), goodputY(int(math.Round(results.Goodput(settled, end))))
-		line += fmt.Sprintf(" %d %d", x, y)
+		fmt.Fprintf(&line, " %d %d", x, y)
 		points.circle(x, y, 4, class)
 	}
-	c.path(class, "M%s", line)
+	c.path(class, "M%s", line.String())
 	c.elements.WriteString(points.elements.String())
 }
