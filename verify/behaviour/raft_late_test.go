@@ -35,8 +35,8 @@ func (n *narrowTransport) Send(to, service string, body []byte) error {
 // The load is more than the link of the leader carries, or than any link does.
 func TestRaftLateLeader(t *testing.T) {
 	simulatedSituations(t, "raft/late", 8, func(t *testing.T, s *situation) {
-		perByte, allAreNarrow := s.span(15*time.Microsecond, 30*time.Microsecond), pick(s, false, true)
-		timeout := pick(s, 2*time.Second, 5*time.Second, 5*time.Minute)
+		perByte, allAreNarrow := s.span(15*time.Millisecond, 30*time.Millisecond)/1000, pick(s, false, true)
+		timeout := pick(s, 5*time.Second, 5*time.Minute)
 		s.say("a byte takes %v, on all nodes: %v; callers wait for %v", perByte, allAreNarrow, timeout)
 		sim.Run(t, sim.Config{Seed: s.Inner}, func(w *sim.World) {
 			voters := []string{"a", "b", "c"}

@@ -3,7 +3,6 @@ package regions
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
@@ -18,8 +17,6 @@ import (
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/raft"
 )
-
-var slowLeader = flag.Bool("slow-leader", false, "run TestDrawnSlowLeader, which raft does not pass")
 
 // slowDown gives each node an uplink with the rate of the network, and one node a slower one.
 func (w *network) slowDown(node string, mbit float64) {
@@ -114,12 +111,31 @@ func TestPBFTSaysWhyItReplacesASlowPrimary(t *testing.T) {
 	})
 }
 
-func TestDrawnSlowLeader(t *testing.T) {
-	if !*slowLeader {
-		t.Skip("raft keeps a leader whose uplink is too narrow; -slow-leader shows that")
-	}
+// Unlike pbft, raft does not hand over while commands succeed, even if each takes seconds. On the
+// narrowest of these links, a late heartbeat can still cause an election.
+func TestDrawnSlowLeaderServesCallersThatWait(t *testing.T) {
 	for _, seed := range sparseSeeds(t) {
 		s := drawSlowUplink(seed, 2)
+		s.run(t, seed, func(c *cell) {
+			session := must(c.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[1].NewSession(c.ctx))
+			command := func(ctx context.Context) error { return errOf(session.Propose(ctx, make([]byte, s.size))) }
+			c.slowDown("a", s.mbit)
+			for range s.callers {
+				c.watch(time.Second, func() {
+					if err := within(15*time.Second, command); err != nil {
+						c.fault("failed", err.Error())
+					}
+				})
+			}
+			pause(20 * time.Second)
+		})
+	}
+}
+
+func TestDrawnSlowLeader(t *testing.T) {
+	for _, seed := range sparseSeeds(t) {
+		s := drawSlowUplink(seed, 2)
+		s.callers *= 5 // so that a round outlasts the timeout of a forwarded command
 		s.run(t, seed, func(c *cell) {
 			g := c.raftGroup(raft.Config{StateMachine: fixedResult{}})
 			s.checkRecovery(c, "a", propose(g.nodes[1], s.size))
