@@ -9,12 +9,12 @@ import (
 
 // The number of a call has the index of its slot in the lower bits. The upper bits count
 // how often the slot was used, so that no number is used twice on a connection. A late
-// response therefore never reaches another call.
+// response therefore never reaches another call. The highest bit is smallResponseMark.
 const (
 	slotBits = 20
 	slotMask = 1<<slotBits - 1
 	// lastUse is the highest count. Its slot is not used again.
-	lastUse = 1<<(64-slotBits) - 1
+	lastUse = 1<<(63-slotBits) - 1
 )
 
 // A pendingCall is a call that waits for its response.
@@ -74,6 +74,7 @@ func (t *callTable) remove(id uint64) *pendingCall {
 
 // removeLocked is remove for a caller that holds mu.
 func (t *callTable) removeLocked(id uint64) *pendingCall {
+	id &^= smallResponseMark
 	i := id & slotMask
 	if i >= uint64(len(t.slots)) || t.slots[i].id != id || t.slots[i].call == nil {
 		return nil

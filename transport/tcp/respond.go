@@ -157,7 +157,7 @@ func (r *request) queueResponse(status status, response []byte) {
 	h := header{kind: kindResponse, id: r.id, status: status}
 	if len(response) > maxSmall {
 		c.noteLargeResponse(r.name)
-		if r.markedSmall {
+		if r.isMarkedSmall() {
 			c.hadFalseMark.Store(true)
 		}
 	}

@@ -37,7 +37,6 @@ type request struct {
 	hasRoom      bool   // the reader has reserved memory for the body, and is about to release it
 	counted      bool   // against the number of the requestLimit
 	bytesCounted bool   // against the bytes of the requestLimit, and the memoryAccount
-	markedSmall  bool   // the caller has announced a small response
 	dropped      bool   // the response has found no room
 	refusal      []byte // names the limit that the request is over
 }
@@ -45,10 +44,9 @@ type request struct {
 // newRequest copies a request out of the read buffer.
 func (c *conn) newRequest(f *incomingFrame) (*request, error) {
 	var metadata transport.Metadata
-	encoded, markedSmall := cutSmallResponseMark(f.metadata)
-	if len(encoded) > 0 {
+	if len(f.metadata) > 0 {
 		var err error
-		if metadata, err = decodeMetadata(encoded); err != nil {
+		if metadata, err = decodeMetadata(f.metadata); err != nil {
 			return nil, err
 		}
 	}
@@ -58,7 +56,6 @@ func (c *conn) newRequest(f *incomingFrame) (*request, error) {
 	}
 	r.conn, r.id, r.ownBuffer = c, f.id, f.ownBuffer
 	r.metadata, r.size = metadata, len(f.metadata)+len(f.body)
-	r.markedSmall = markedSmall
 	r.buffer = append(r.buffer[:0], f.name...)
 	r.body = f.body
 	if f.ownBuffer == nil {

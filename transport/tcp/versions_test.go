@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/service"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -53,6 +54,25 @@ func TestCallToAPeerOfRelease1SaysWhatToDo(t *testing.T) {
 	err = <-failed
 	require.ErrorIs(t, err, transport.ErrUnreachable)
 	require.ErrorContains(t, err, "stop all nodes")
+}
+
+// The interceptors of an older node may refuse metadata that they do not know.
+func TestMarkOfASmallResponseAddsNoMetadata(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer listener.Close()
+	node := listenPlain(t, "node", Config{Resolve: func(string) (string, error) { return listener.Addr().String(), nil }})
+	result := make(chan error, 1)
+	go func() {
+		_, err := node.Call(service.WithSmallResponse(t.Context()), "peer", "s", nil)
+		result <- err
+	}()
+	p := acceptRaw(t, listener)
+	f := p.next()
+	require.Empty(t, f.metadata)
+	require.Equal(t, uint64(0x8000_0000_0010_0000), f.id)
+	p.write(appendFrame(nil, header{kind: kindResponse, id: f.id}, "", nil, true))
+	require.NoError(t, <-result)
 }
 
 func TestReadBufferIsAccepted(t *testing.T) {
