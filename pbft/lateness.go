@@ -10,7 +10,8 @@ const maxLatenessUnits = 2 * bulkGraceUnits
 //
 // All other time is credited at two thirds, so the balance grows only if requests are late for more
 // than 40% of the time. If the largest messages of another service take half of a link of 10 Mbit/s,
-// requests are late for at most 35% of the time.
+// requests are late for at most 35% of the time. That share doubles if
+// requests wait on two such links in turn.
 type lateness struct {
 	primary  int
 	balance  time.Duration
