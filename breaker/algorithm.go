@@ -95,7 +95,7 @@ type Gradient struct {
 	// Set it if several guards share one bottleneck, such as a Raft group or a database. Otherwise
 	// each takes the queue of the others for the baseline, and the latency keeps rising. Choose at
 	// least twice the time of a call without load, and at most half of the callers' timeout. If calls
-	// take longer than MaxLatency even without load, the limit falls to Min. So keep streams and long
+	// take longer than MaxLatency even without load, the limit can fall to Min. So keep streams and long
 	// polls out of such a guard.
 	MaxLatency time.Duration
 }
@@ -140,7 +140,8 @@ const (
 
 func (g *gradient) nextLimit(limit float64, s sample) float64 {
 	next := g.followBaseline(limit, s)
-	if !g.exceedsMaxLatency(s.latency) {
+	// An idle limit would not grow again, so it falls only if callers give up.
+	if !g.exceedsMaxLatency(s.latency) || s.isIdle(limit) && s.hangUps.count == 0 {
 		return next
 	}
 	g.slowGrowth = true

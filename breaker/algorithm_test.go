@@ -144,5 +144,9 @@ func TestMaxLatencyLowersTheLimitWhateverTheBaselineIs(t *testing.T) {
 		require.NoError(t, err)
 		c := algorithm.withDefaults(validate.New(ErrInvalid, "AdaptiveConfig")).newController()
 		require.InDelta(t, want, c.nextLimit(100, sample{latency: time.Second, successes: 20, maxInUse: 100}), 0.01, text)
+		idle := sample{latency: time.Second, successes: 20, maxInUse: 10}
+		require.InDelta(t, 100, c.nextLimit(100, idle), 0.01, "an idle limit stays")
+		idle.hangUps.recordHangUp(time.Second)
+		require.InDelta(t, min(want, 100), c.nextLimit(100, idle), 0.01, "unless callers give up")
 	}
 }

@@ -37,7 +37,10 @@
 // timeout, or else after ten timeouts. It begins again as soon as calls miss their deadlines again.
 //
 // The rule needs calls that fail when their context ends, and a deadline or the AttemptTimeout of
-// package retry. The context of an HTTP handler has no deadline, so size the queue of a [Middleware]
+// package retry. Within retry.RoundTripper and retry.Open, a context.WithCancel in between hides that
+// timeout.
+//
+// The context of an HTTP handler has no deadline, so size the queue of a [Middleware]
 // as BulkheadConfig.Waiting and AdaptiveConfig.WaitFor describe. If several Adaptives share one
 // bottleneck, set Gradient.MaxLatency.
 //

@@ -58,6 +58,7 @@
 // wait in that time was shorter than half of a timeout. Wait then returns a [LimitedError] to
 // callers that would wait for more than half of their time. Callers with a longer timeout or without
 // a deadline keep waiting in order. The AttemptTimeout of package retry counts as a deadline.
+// Within retry.RoundTripper and retry.Open, a context.WithCancel in between hides that timeout.
 //
 // The refusals end when no caller has had to wait for one timeout, or else after ten timeouts. They
 // begin again as soon as the queue is too long again. If fewer than a fifth of the callers were

@@ -14,7 +14,8 @@ import (
 )
 
 // Only failed logins count. Each attempt takes its token first, so concurrent guesses cannot exceed
-// the limit. A success returns only its own token, so it does not forgive earlier guesses.
+// the limit. A success returns only its own token, so it does not forgive earlier guesses. Burst
+// also limits the attempts that run at the same time, even if all of them are correct.
 //
 // Anyone can use up the tokens of an account and lock its owner out, so limit each address as well.
 func ExampleKeyed_Refund() {
