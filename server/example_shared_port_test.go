@@ -21,7 +21,7 @@ import (
 // A service with one port for its clients and its nodes. A node opens a connection with an HTTP
 // upgrade, as a WebSocket does, and runs its mutual TLS inside. Every client can ask for the upgrade,
 // so do not use Plaintext. Behind a proxy, -advertise and -seeds are the addresses of the proxy; see
-// "Share one port" in docs/deployment.md.
+// "Share one port" in docs/deployment.md. The state machine counter is that of the package example.
 //
 // The upgrade adds a round trip to each new connection, which the promise for long and narrow links
 // in docs/guarantees.md does not cover.

@@ -2,10 +2,13 @@ package server_test
 
 import (
 	"context"
+	"net"
+	"net/http"
 	"net/http/httptest"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/server"
@@ -50,4 +53,27 @@ func TestAFailedStartClosesTheListener(t *testing.T) {
 			t.Errorf("the listener is open after an error of the %s", name)
 		}
 	}
+}
+
+// A follower needs a new connection for a large command, which a closed port would refuse.
+func TestLeaderWithAListenerHandsOverBeforeItWaitsForRequests(t *testing.T) {
+	t.Parallel()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	config := configure(t, "-name", "a", "-voters", "a", "-plaintext")
+	config.Listener = listener
+	a := start(t, config)
+	require.NoError(t, a.Node.Ready(ctx))
+	b := start(t, configure(t, "-name", "b", "-seeds", listener.Addr().String(), "-plaintext"))
+	require.NoError(t, b.Cluster.Ready(ctx))
+	require.NoError(t, a.Node.AddVoter(ctx, "b"))
+
+	closed := make(chan error, 1)
+	get(a.Serve("127.0.0.1:0", http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		go func() { closed <- a.Close() }()
+		assert.Eventually(t, func() bool { return b.Node.Status().Leader == "b" }, time.Minute, time.Millisecond)
+	})), "/")
+	require.NoError(t, <-closed, "the request has ended without the timeout of Close")
 }

@@ -12,7 +12,8 @@ type CallFunc func(ctx context.Context, node, service string, request []byte) (r
 // Interceptors run concurrently.
 type Interceptor func(ctx context.Context, node, service string, request []byte, next CallFunc) (response []byte, err error)
 
-// Interceptors are those of one node. Each may be nil.
+// Interceptors are those of one node. Each may be nil. Do not shed the calls of a protocol in Serve,
+// because quorum and raft take such an error for the answer of an old release.
 type Interceptors struct {
 	Call  Interceptor // for the calls that this node makes; node is the one that is called
 	Serve Interceptor // for the calls that this node handles; node is the caller

@@ -18,7 +18,7 @@
 // The cases cannot check all rules of package transport. They do not see a proxy that is missing in
 // the test, or a repeated call that only a timeout or a broken connection to a running node causes.
 // They have no slow link, on which small calls must pass large ones. They refuse a wrong NotSent, but
-// demand neither that method nor Unwrap.
+// demand neither that method nor Unwrap. They make too few calls to notice an interceptor that sheds load.
 //
 // Run takes real time and fails if goroutines are left. To test in a testing/synctest bubble,
 // where subtests are not allowed, make a bubble for each of [Cases] and call its Run there.
