@@ -16,9 +16,11 @@ func Example_overload() {
 	stores, stop := startStores()
 	defer stop()
 	guard, err := breaker.NewAdaptive(breaker.AdaptiveConfig{
-		Algorithm: breaker.Gradient{MaxLatency: 500 * time.Millisecond},
-		WaitFor:   3 * time.Second,
-		Waiting:   10_000,
+		Algorithm:  breaker.Gradient{MaxLatency: 500 * time.Millisecond},
+		Min:        20,
+		WaitFor:    3 * time.Second,
+		WaitTarget: 2 * time.Second,
+		Waiting:    10_000,
 	})
 	if err != nil {
 		panic(err)
@@ -30,7 +32,7 @@ func Example_overload() {
 		return stores["a"].Put(ctx, "colour", []byte("red"), quorum.Version{})
 	})
 	switch {
-	case errors.Is(err, breaker.ErrShed), errors.Is(err, breaker.ErrFull):
+	case errors.Is(err, breaker.ErrRejected):
 		fmt.Println("overloaded, and nothing has changed") // answer with 503
 	case err != nil:
 		fmt.Println(err)

@@ -37,6 +37,7 @@ type api struct {
 func newAPI(s *server.Server, state *stock) (*api, error) {
 	config := breaker.AdaptiveConfig{
 		Algorithm:  breaker.Gradient{MaxLatency: 500 * time.Millisecond}, // at least twice a request without load
+		Min:        20,                                                   // lets writes share a batch while the disks are slow
 		WaitFor:    3 * time.Second,                                      // longer than an election, and shorter than requestTimeout
 		WaitTarget: 2 * time.Second,                                      // lets the backlog of an election drain; less gives faster answers in an overload
 		Waiting:    10_000,
@@ -84,7 +85,7 @@ func (a *api) changeCount(w http.ResponseWriter, r *http.Request) {
 	defer cancel()
 	res, err := breaker.Do(ctx, a.writes, func(ctx context.Context) (result, error) { return a.propose(ctx, c) })
 	switch {
-	case errors.Is(err, breaker.ErrShed), errors.Is(err, breaker.ErrFull), errors.Is(err, raft.ErrDropped):
+	case errors.Is(err, breaker.ErrRejected), errors.Is(err, raft.ErrDropped):
 		http.Error(w, err.Error(), http.StatusServiceUnavailable) // nothing has changed, so the client may try again
 	case err != nil: // the change may still happen
 		http.Error(w, err.Error(), http.StatusInternalServerError)
