@@ -116,12 +116,3 @@ func (r *replica) isOverloaded(batchSize, commandSize int) bool {
 	waiting := r.uncommitted + batchSize
 	return r.unapplied > r.config.MaxUnapplied || waiting > 0 && waiting+commandSize > r.config.MaxUncommitted
 }
-
-// recordOutcome counts a proposal for Status.OverloadReason.
-func (r *replica) recordOutcome(err error) {
-	if errors.Is(err, peer.ErrTimeout) {
-		r.overload.RecordTimeout()
-		return
-	}
-	r.overload.Record(err)
-}

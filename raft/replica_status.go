@@ -28,7 +28,10 @@ func (r *replica) status() Status {
 		Uncommitted: r.uncommitted, Unapplied: r.unapplied,
 		Membership: c.Membership().Clone(), LastContact: r.leaderSilence(now),
 		Failure: r.failure, SnapshotFailure: r.snapshotFailure(), OtherGroupNodes: c.NodesOfOtherGroups(now),
-		StorageFailure: r.files.failure, DivergenceReason: r.divergence.reason(), OverloadReason: r.overload.Reason(),
+		StorageFailure: r.files.failure, DivergenceReason: r.divergence.reason(),
+	}
+	if s.Leader != "" { // otherwise NoLeaderReason explains the timeouts
+		s.OverloadReason = r.overload.Reason()
 	}
 	if c.Role() != core.Leader {
 		s.Uncommitted = 0

@@ -17,6 +17,8 @@ type sessionWindow struct {
 	last    uint64    // number of the latest command
 	pending []uint64  // numbers of the commands without a result, in order
 	waiters list.List // of *windowWaiter, the oldest first; empty unless the window is full
+
+	newestUntil uint64 // the numbers up to this one mostly go to the newest waiter
 }
 
 type windowWaiter struct {
@@ -43,6 +45,7 @@ func (w *sessionWindow) startCommand(ctx context.Context) (seq, lowest uint64, e
 	w.mu.Lock()
 	if waiter.seq == 0 {
 		w.waiters.Remove(element)
+		w.recordGaveUp()
 		return 0, 0, fmt.Errorf("%w: the session's window of %d commands is full (raft.MaxOutstanding): if the group is healthy, use more sessions",
 			contexterror.Of(ctx), MaxOutstanding)
 	}
@@ -60,9 +63,12 @@ func (w *sessionWindow) takeNumber() (seq, lowest uint64) {
 }
 
 // endCommand frees the place of a command, and wakes one waiter for each free place.
-func (w *sessionWindow) endCommand(seq uint64) {
+func (w *sessionWindow) endCommand(ctx context.Context, seq uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	if ctx.Err() != nil {
+		w.recordGaveUp()
+	}
 	if i, found := slices.BinarySearch(w.pending, seq); found {
 		w.pending = slices.Delete(w.pending, i, i+1)
 	}
@@ -73,14 +79,19 @@ func (w *sessionWindow) endCommand(seq uint64) {
 	}
 }
 
-// oldestEvery says which places go to the oldest waiter, so that no caller waits for ever.
-const oldestEvery = 32
+// recordGaveUp notes that the context of a caller has ended while it waited for a place or a result.
+func (w *sessionWindow) recordGaveUp() { w.newestUntil = w.last + newestFor }
 
-// nextWaiter usually returns the newest waiter. In the order of arrival, each caller in an overload
-// would get its place just before its deadline, and no command would succeed.
+const (
+	newestFor   = 2 * MaxOutstanding // places after a caller has given up
+	oldestEvery = 8                  // of those places, so that no caller waits for ever
+)
+
+// nextWaiter keeps the order of arrival, unless callers give up. It then prefers the newest waiter,
+// because in an overload the oldest has no time left, and no command would succeed.
 func (w *sessionWindow) nextWaiter() *list.Element {
-	if w.last%oldestEvery == 0 {
-		return w.waiters.Front()
+	if w.last < w.newestUntil && w.last%oldestEvery != 0 {
+		return w.waiters.Back()
 	}
-	return w.waiters.Back()
+	return w.waiters.Front()
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/internal/timeouts"
 )
 
 // Update changes a value, which is empty if the name is new or was deleted. A name has 1 to 255
@@ -16,16 +17,17 @@ import (
 // If change panics, or the delta cannot be encoded or exceeds a limit, the value stays as it was.
 // If ctx ends or the Store stops after change has run, the update may still take effect.
 func (s *Store[S]) Update(ctx context.Context, name string, change func(value S)) error {
+	write := s.overload.Begin(ctx)
 	err := s.update(ctx, name, change)
-	return s.finishWrite(ctx, err)
+	return s.finishWrite(ctx, write, err)
 }
 
 // finishWrite waits until a change is saved, unless it has failed with err, and counts the outcome.
-func (s *Store[S]) finishWrite(ctx context.Context, err error) error {
+func (s *Store[S]) finishWrite(ctx context.Context, write timeouts.Write, err error) error {
 	if err == nil && s.disk != nil {
 		err = s.flush(ctx)
 	}
-	s.overload.Record(err)
+	write.End(err)
 	return err
 }
 
@@ -145,6 +147,7 @@ func (s *Store[S]) Delete(ctx context.Context, name string) error {
 	if err := checkName(name); err != nil {
 		return err
 	}
+	write := s.overload.Begin(ctx)
 	s.mu.Lock()
 	err := s.admit(ctx, name)
 	if err == nil {
@@ -152,7 +155,7 @@ func (s *Store[S]) Delete(ctx context.Context, name string) error {
 		s.publish(name, s.table.get(name).generation+1, nil)
 	}
 	s.mu.Unlock()
-	return s.finishWrite(ctx, err)
+	return s.finishWrite(ctx, write, err)
 }
 
 // A turn is the lock of one name. It exists while calls hold it or wait for it.

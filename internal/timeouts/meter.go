@@ -37,19 +37,31 @@ type Meter struct {
 // counts are the events of one period.
 type counts struct{ successes, timeouts, progress int }
 
-// Record counts a write by its result. A cancellation is a timeout, because an HTTP server sees the
+// A Write is a write that has begun. The zero value counts nothing.
+type Write struct{ meter *Meter }
+
+// Begin begins a write. If ctx has already ended, the write does not count, because its failure says
+// nothing about the store.
+func (m *Meter) Begin(ctx context.Context) Write {
+	if ctx.Err() != nil {
+		return Write{}
+	}
+	return Write{m}
+}
+
+// End counts the write by its result. A cancellation is a timeout, because an HTTP server sees the
 // timeout of its client as one. Other errors do not count.
-func (m *Meter) Record(err error) {
-	switch {
+func (w Write) End(err error) {
+	switch m := w.meter; {
+	case m == nil:
 	case err == nil:
 		m.addIfCounting(&m.current.successes)
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
-		m.RecordTimeout()
+		m.recordTimeout()
 	}
 }
 
-// RecordTimeout counts a write that has timed out.
-func (m *Meter) RecordTimeout() {
+func (m *Meter) recordTimeout() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.endPeriods()

@@ -24,10 +24,10 @@ type phase struct {
 
 func (p phase) recordSecond(m *timeouts.Meter) {
 	for range p.failures {
-		m.Record(p.err)
+		m.Begin(context.Background()).End(p.err)
 	}
 	for range p.successes {
-		m.Record(nil)
+		m.Begin(context.Background()).End(nil)
 	}
 	if p.progress {
 		m.RecordProgress()

@@ -131,7 +131,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "Too few members of {{ $labels.name }} work, as {{ $labels.instance }} sees it{{ if eq $labels.kind \"no_progress\" }}, or the store is overloaded and needs a breaker.Adaptive in front of it{{ end }}."
+          summary: "{{ if eq $labels.kind \"no_progress\" }}{{ $labels.name }} is overloaded and needs a breaker.Adaptive in front of it, or too few of its members work{{ else }}Too few members of {{ $labels.name }} work{{ end }}, as {{ $labels.instance }} sees it."
           runbook_url: https://github.com/parley-go/parley/blob/main/docs/problems.md#too-few-members-work
 
       - alert: ParleyMembershipChangeUnfinished
