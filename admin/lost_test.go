@@ -133,8 +133,24 @@ func TestQueueNamesAStalledDiskWhileItsCallsHang(t *testing.T) {
 				defer w.SetDisk("a", sim.DiskFaults{})
 				go call(t.Context(), log)
 				time.Sleep(6 * time.Second)
-				require.Regexp(t, "^error part: .*a write to .* has made no progress for 6s.*$", newClient(t, admin.Queue("part", log)).problems())
+				require.Regexp(t, "^error part: .*a write to .* has made no progress for 6s", newClient(t, admin.Queue("part", log)).problems())
 			})
 		})
 	}
+}
+
+func TestQueueShowsItsTopicsWhileAWriteStalls(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, part := w.T(), startQueueOn(w, w.Join("a"))
+		require.NoError(t, part.write(t.Context()))
+		w.SetDisk("a", sim.DiskFaults{Stalled: true})
+		defer w.SetDisk("a", sim.DiskFaults{})
+		go part.write(t.Context())
+		time.Sleep(6 * time.Second)
+		c := newClient(t, part.Part)
+		require.Contains(t, c.problems(), "has made no progress")
+		queues := c.status().Queues
+		require.Len(t, queues, 1)
+		require.Len(t, queues[0].Topics, 1)
+	})
 }

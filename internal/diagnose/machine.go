@@ -99,15 +99,9 @@ func ReadDisk(part any) (Space, []Problem) {
 	return space, diskProblems("", space, nil)
 }
 
-// DiskStalls reports whether ReadDisk has found a disk that does not answer. Ask such a part nothing
-// more, because the call could hang, and the problem would never be shown.
-func DiskStalls(problems []Problem) bool {
-	return slices.ContainsFunc(problems, func(p Problem) bool { return p.diskStalls })
-}
-
 // storageFailure returns the problem of a storage on this node that keeps running after an error.
 func storageFailure(err error) Problem {
-	p := Problem{Kind: StorageFailed, Text: "the storage of this node fails", Advice: "check its disk", diskStalls: errors.Is(err, disk.ErrStalled)}
+	p := Problem{Kind: StorageFailed, Text: "the storage of this node fails", Advice: "check its disk"}
 	if errors.Is(err, disk.ErrLost) {
 		p.Text, p.Advice = "files of this node are lost", "put them back, or save its data before you stop it"
 	}

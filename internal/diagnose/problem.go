@@ -28,8 +28,6 @@ type Problem struct {
 	NotReady     bool // the node must get no requests
 	MustStay     bool // the node might not return if it stopped now
 
-	diskStalls bool // see DiskStalls
-
 	// What the problem means for Fold.
 	isOverload  bool     // the part gets more writes than it can finish
 	cutsOff     bool     // this node cannot connect to any other

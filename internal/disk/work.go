@@ -1,7 +1,6 @@
 package disk
 
 import (
-	"errors"
 	"fmt"
 	"sync"
 	"time"
@@ -12,9 +11,6 @@ const MaxStall = time.Minute
 
 // maxWriteStall is like MaxStall for a write for which callers wait.
 const maxWriteStall = 5 * time.Second
-
-// ErrStalled matches the errors of a Work.
-var ErrStalled = errors.New("no progress")
 
 // Work notices a step of work that does not end. The zero value is idle. Work is safe for
 // concurrent use.
@@ -47,5 +43,5 @@ func (w *Work) checkStep(what string, limit time.Duration) error {
 	if w.since.IsZero() || time.Since(w.since) <= limit {
 		return nil
 	}
-	return fmt.Errorf("%s has made %w for %v", what, ErrStalled, time.Since(w.since).Round(time.Second))
+	return fmt.Errorf("%s has made no progress for %v", what, time.Since(w.since).Round(time.Second))
 }

@@ -29,9 +29,8 @@ type pubsubLog interface {
 func writeLog(m sink, log pubsubLog) {
 	space, problems := diagnose.ReadDisk(log)
 	m.problems(problems)
-	if diagnose.DiskStalls(problems) {
-		return
-	}
+	m.partial.Set(problems)
+	defer m.partial.Set(nil)
 	if space.Total > 0 {
 		m.gauge("pubsub_disk_free_bytes", "Free space on the disk of the log.", float64(space.Free))
 		m.gauge("pubsub_disk_size_bytes", "The size of the disk of the log.", float64(space.Total))

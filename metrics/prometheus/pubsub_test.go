@@ -12,6 +12,7 @@ import (
 	metrics "github.com/parley-go/parley/metrics/prometheus"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/retry"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 // fixedLog has a different number in each field. Only its topic orders answers.
@@ -101,5 +102,24 @@ func TestBrokerThatHangsDoesNotStopTheScrape(t *testing.T) {
 		page := text(t, c)
 		require.Contains(t, page, `parley_pubsub_group_up{group="a",name="shop",topic="orders"} 1`)
 		require.Contains(t, page, `parley_pubsub_group_up{group="a",name="shop",topic="hangs"} 0`)
+	})
+}
+
+func TestStalledLogShowsItsTopicsAndTheCause(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, c := w.T(), metrics.New()
+		log := closed(w, must(pubsub.OpenLog("/queue", pubsub.LogConfig{Machine: w.Join("a")})))
+		require.NoError(t, c.Add("shop", log))
+		must(log.Append(t.Context(), "mail", "", nil))
+		w.SetDisk("a", sim.DiskFaults{Stalled: true})
+		defer w.SetDisk("a", sim.DiskFaults{})
+		go log.Append(t.Context(), "mail", "", nil)
+		time.Sleep(6 * time.Second)
+		require.Contains(t, text(t, c), `parley_pubsub_topic_size_bytes{name="shop",topic="mail"}`)
+		require.Regexp(t, `kind="storage_failed".* 1`, text(t, c))
+
+		go log.Consume(t.Context(), "mail", pubsub.Group{Name: "new"}, func(context.Context, pubsub.Message) error { return nil })
+		time.Sleep(time.Second)
+		require.Regexp(t, `kind="storage_failed".* 1`, text(t, c), "while a new group locks the topic")
 	})
 }

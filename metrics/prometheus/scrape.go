@@ -36,7 +36,7 @@ func (c *Collector) Collect(metrics chan<- prometheus.Metric) {
 
 // readInTime returns the metrics of a source, or the problem that it hangs. Scrapes share a read that has not
 // ended, so that goroutines cannot pile up behind such a source.
-func (c *Collector) readInTime(name string, s *source) []prometheus.Metric {
+func (c *Collector) readInTime(name string, s *addedSource) []prometheus.Metric {
 	read := c.reads.DoChan(fmt.Sprintf("%p", s), func() (any, error) { return s.read(name), nil })
 	select {
 	case result := <-read:
@@ -47,7 +47,7 @@ func (c *Collector) readInTime(name string, s *source) []prometheus.Metric {
 }
 
 // read returns the metrics of the source.
-func (s *source) read(name string) (metrics []prometheus.Metric) {
+func (s *addedSource) read(name string) (metrics []prometheus.Metric) {
 	defer func() {
 		if recover() != nil { // otherwise the panic would end the process
 			metrics = s.unknown(name)
@@ -56,13 +56,16 @@ func (s *source) read(name string) (metrics []prometheus.Metric) {
 	return s.gather(name, s.write)
 }
 
-// unknown returns the only metric of a source that has not said how it is.
-func (s *source) unknown(name string) []prometheus.Metric {
-	return s.gather(name, func(m sink) { m.problems([]diagnose.Problem{{Kind: diagnose.StatusUnknown}}) })
+// unknown returns the problems of a source that has not said how it is.
+func (s *addedSource) unknown(name string) []prometheus.Metric {
+	return s.gather(name, func(m sink) {
+		m.problems(s.partial.Problems())
+		m.problems([]diagnose.Problem{{Kind: diagnose.StatusUnknown}})
+	})
 }
 
 // gather returns what write writes with the labels of the source.
-func (s *source) gather(name string, write func(m sink)) []prometheus.Metric {
+func (s *addedSource) gather(name string, write func(m sink)) []prometheus.Metric {
 	var mu sync.Mutex
 	var metrics []prometheus.Metric
 	add := func(metric prometheus.Metric) {
@@ -70,6 +73,6 @@ func (s *source) gather(name string, write func(m sink)) []prometheus.Metric {
 		defer mu.Unlock()
 		metrics = append(metrics, metric)
 	}
-	write(sink{add: add, source: s.kind}.with("name", name))
+	write(sink{add: add, source: s.kind, partial: &s.partial}.with("name", name))
 	return metrics
 }
