@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/internal/timeouts"
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/internal/peer"
 	"github.com/parley-go/parley/raft/internal/waiters"
@@ -116,3 +117,5 @@ func (r *replica) isOverloaded(batchSize, commandSize int) bool {
 	waiting := r.uncommitted + batchSize
 	return r.unapplied > r.config.MaxUnapplied || waiting > 0 && waiting+commandSize > r.config.MaxUncommitted
 }
+
+func (r *replica) beginWrite(ctx context.Context) timeouts.Write { return r.overload.Begin(ctx) }
