@@ -81,7 +81,9 @@ func plainServer(_ *testing.T, mean time.Duration) http.Handler {
 
 func guardedServer(t *testing.T, mean time.Duration) http.Handler {
 	api, mux := plainServer(t, mean), http.NewServeMux()
-	guard, err := breaker.NewAdaptive(breaker.AdaptiveConfig{})
+	guard, err := breaker.NewAdaptive(breaker.AdaptiveConfig{
+		Algorithm: breaker.Gradient{MaxLatency: 500 * time.Millisecond}, // at least twice a request without load
+	})
 	require.NoError(t, err)
 	mux.Handle("/api/", breaker.Middleware(guard, api))
 	return mux
