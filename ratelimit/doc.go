@@ -61,7 +61,7 @@
 // Within retry.RoundTripper and retry.Open, a context.WithCancel in between hides that timeout.
 //
 // The refusals end when no caller has had to wait for one timeout, or else after ten timeouts. They
-// begin again as soon as the queue is too long again. If fewer than a fifth of the callers were
+// begin again as soon as the queue is too long again. If fewer than a quarter of the callers were
 // refused, a wait of three quarters of the timeout is enough for that, up to three times in a row.
 //
 // The rule cannot help callers that only cancel their context, such as the handlers of an HTTP

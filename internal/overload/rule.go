@@ -27,7 +27,7 @@ const (
 	fullScore  = 3 * missWeight
 
 	// An overload is slight if the shedding admits more than this many calls for each that it refuses.
-	slightRatio = 4
+	slightRatio = 3
 	maxRenewals = 3
 )
 
@@ -72,12 +72,13 @@ func (r *Rule) Missed(now int64, c Call) {
 		return // it does not show that the queue is too long for the calls with more time
 	}
 	if isShorter || !r.covers(c) {
-		*r = Rule{timeout: c.Timeout, lastCall: now}
+		*r = Rule{timeout: c.Timeout, lastCall: now, firstMiss: now, lastMiss: now}
 	}
 	if r.isShedding(now) {
 		return
 	}
-	if r.score == 0 || !r.isWithin(shedFor, r.lastMiss, now) {
+	hasRecovered := r.score == 0 && time.Duration(now-r.lastMiss) > r.timeout/4 // misses come in runs
+	if hasRecovered || !r.isWithin(shedFor, r.lastMiss, now) {
 		r.score = 0
 		r.firstMiss = now
 	}

@@ -102,7 +102,7 @@ func TestCallsWithLessTimeKeepUpOnlyTheirOwnShedding(t *testing.T) {
 }
 
 func TestOnlyASlightOverloadIsRenewedAndOnlyThreeTimes(t *testing.T) {
-	for admittedForEachRefusal, want := range map[int]time.Duration{3: 10 * time.Second, 9: 40 * time.Second} {
+	for admittedForEachRefusal, want := range map[int]time.Duration{2: 10 * time.Second, 9: 40 * time.Second} {
 		var l timeline
 		var shed time.Duration
 		l.overload()
