@@ -49,6 +49,10 @@ type AdaptiveConfig struct {
 	// has had waiting calls without a break for longer than WaitFor. Then a longer wait would
 	// only make every call late. From 1 ms to WaitFor. Default 5 ms, or WaitFor if that is
 	// less.
+	//
+	// With Gradient.MaxLatency, a caller is overloaded once 20 of its calls have waited in vain: they
+	// were dropped, cancelled or timed out. WaitTarget then also applies to the calls that already wait.
+	// That ends when the caller has lost no call for WaitFor, or else after ten times WaitFor.
 	WaitTarget time.Duration
 
 	// Shares gives callers a larger or smaller share of the limit, by the name that is
@@ -113,9 +117,10 @@ func (c AdaptiveConfig) withDefaults() (*AdaptiveConfig, error) {
 //
 // All methods are safe for concurrent use. There is nothing to close.
 type Adaptive struct {
-	config    *AdaptiveConfig
-	start     time.Time // when the clock of the Adaptive began
-	anonymous caller    // for calls that do not use For
+	config     *AdaptiveConfig
+	start      time.Time     // when the clock of the Adaptive began
+	anonymous  caller        // for calls that do not use For
+	maxLatency time.Duration // of the Gradient, or 0
 
 	mu          sync.Mutex
 	controller  controller
@@ -149,7 +154,8 @@ type caller struct {
 	running      int
 	lastServed   uint64 // the sequence number of its last admission; 0 if it has no calls
 	queue        queue
-	waitingSince int64 // since when the queue has not been empty
+	waitingSince int64       // since when the queue has not been empty
+	losses       queueLosses // only with a MaxLatency
 }
 
 // NewAdaptive returns an Adaptive. If a field of config is invalid, it returns an error
@@ -163,6 +169,7 @@ func NewAdaptive(config AdaptiveConfig) (*Adaptive, error) {
 		config: c, start: time.Now().Add(-1), controller: c.Algorithm.newController(),
 		limit: float64(c.Initial), callers: map[string]*caller{},
 	}
+	a.maxLatency = a.controller.maxLatency()
 	a.overload.start = a.start
 	a.anonymous = caller{adaptive: a, share: c.share("")}
 	return a, nil
@@ -207,7 +214,11 @@ func (a *Adaptive) acquire(ctx context.Context, name string) (Permit, error) {
 		if err := a.wait(ctx, w); err != nil {
 			return Permit{}, err
 		}
-		return Permit{owner: a.overload.follow(ctx, w, c), classify: a.config.Classify, start: w.start}, nil
+		var owner permitOwner = c
+		if a.maxLatency > 0 && w.callAt(w.start).Wait >= a.config.WaitTarget {
+			owner = waitedCall{c}
+		}
+		return Permit{owner: a.overload.follow(ctx, w, owner), classify: a.config.Classify, start: w.start}, nil
 	}
 	return Permit{owner: c, classify: a.config.Classify, start: start}, nil
 }
@@ -260,7 +271,7 @@ func (a *Adaptive) recordCall(now, start int64, o Outcome, clientGone bool) {
 			// A cancelled call would have taken longer. It counts only if it took more than half the
 			// mean latency, or more than MaxLatency. It is recorded with at least the mean, so that it
 			// does not make the service look fast.
-			if mean := a.stats.Latency; mean > 0 && latency > mean/2 || a.controller.exceedsMaxLatency(latency) {
+			if mean := a.stats.Latency; mean > 0 && latency > mean/2 || a.maxLatency > 0 && latency > a.maxLatency {
 				a.successes++
 				a.latencySum += max(latency, mean)
 				a.hangUps.recordHangUp(latency)
@@ -276,11 +287,20 @@ func (a *Adaptive) recordCall(now, start int64, o Outcome, clientGone bool) {
 		hangUps: a.hangUps,
 	}
 	a.hangUps.beginWindow()
-	a.limit = min(max(a.controller.nextLimit(a.limit, s), float64(a.config.Min)), float64(a.config.Max))
+	a.limit = min(max(a.controller.nextLimit(a.limit, s), a.lowestLimit(s)), float64(a.config.Max))
 	a.stats.Overloads += uint64(a.overloads)
 	a.stats.Latency = s.latency
 	pause := min(s.latency, 10*a.config.Window) // bounded, so that a service that has recovered is noticed soon
 	a.windowStart, a.latencySum, a.successes, a.overloads, a.maxInUse = now+int64(pause), 0, 0, 0, 0
+}
+
+// lowestLimit returns how far a window may lower the limit. A lower limit would make a service that
+// works in batches slower still, so with a MaxLatency only lost calls take it below Initial.
+func (a *Adaptive) lowestLimit(s sample) float64 {
+	if lost := s.overloads + s.hangUps.count; a.maxLatency > 0 && lost <= s.successes/8 {
+		return min(a.limit, float64(a.config.Initial))
+	}
+	return float64(a.config.Min)
 }
 
 // AdaptiveStats is a snapshot of an Adaptive.

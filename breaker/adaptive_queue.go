@@ -32,6 +32,9 @@ func (a *Adaptive) admitOrQueue(ctx context.Context, name string, now int64) (*c
 	}
 	if a.waiting >= a.config.Waiting && !a.shedFor(c) {
 		a.stats.Rejected++
+		if c.queue.length > 0 && a.hasStandingQueue(c, now) {
+			a.recordLoss(c, c.waitingSince, now)
+		}
 		a.forgetIfIdle(c)
 		return nil, nil, ErrFull
 	}
@@ -40,7 +43,7 @@ func (a *Adaptive) admitOrQueue(ctx context.Context, name string, now int64) (*c
 		a.withWaiters = append(a.withWaiters, c)
 	}
 	maxWait := a.config.WaitFor
-	if now-c.waitingSince >= int64(a.config.WaitFor) {
+	if a.isOverloaded(c, now) {
 		maxWait = a.config.WaitTarget
 		a.drainingUntil = now + 2*int64(a.config.WaitFor)
 	}
@@ -50,6 +53,18 @@ func (a *Adaptive) admitOrQueue(ctx context.Context, name string, now int64) (*c
 	a.waiting++
 	a.stats.Waited++
 	return c, w, nil
+}
+
+// isOverloaded reports whether WaitTarget applies to a caller.
+func (a *Adaptive) isOverloaded(c *caller, now int64) bool {
+	if a.maxLatency > 0 {
+		return c.losses.isOverloaded(now, a.config.WaitFor)
+	}
+	return a.hasStandingQueue(c, now)
+}
+
+func (a *Adaptive) hasStandingQueue(c *caller, now int64) bool {
+	return now-c.waitingSince >= int64(a.config.WaitFor)
 }
 
 // wait waits for the answer to w, until w has waited too long, or until ctx ends.
@@ -64,6 +79,7 @@ func (a *Adaptive) wait(ctx context.Context, w *waiter) error {
 		defer a.mu.Unlock()
 		if a.removeWaiter(w) {
 			a.stats.Shed++
+			a.recordLoss(w.caller, w.queuedAt, a.now())
 			return ErrShed
 		}
 		return <-w.answer
@@ -78,6 +94,7 @@ func (a *Adaptive) wait(ctx context.Context, w *waiter) error {
 		a.releaseSlot(w.caller, a.now())
 	}
 	a.stats.GaveUp++
+	a.recordLoss(w.caller, w.queuedAt, a.now())
 	a.overload.recordGaveUp(w)
 	return contextEnded(ctx)
 }
@@ -98,6 +115,7 @@ func (a *Adaptive) releaseSlot(c *caller, now int64) {
 	for a.inUse < int(a.limit) && a.waiting > 0 {
 		w := a.nextCaller().queue.first
 		if err := a.refusal(w, now); err != nil {
+			a.recordLoss(w.caller, w.queuedAt, now)
 			a.shed(w, err)
 			continue
 		}
@@ -108,8 +126,11 @@ func (a *Adaptive) releaseSlot(c *caller, now int64) {
 	}
 }
 
-// refusal applies the rule for a lasting overload to a waiter whose turn has come.
+// refusal returns an error if a waiter has to be shed when its turn has come.
 func (a *Adaptive) refusal(w *waiter, now int64) error {
+	if w.caller.losses.isOverloaded(now, a.config.WaitFor) && w.callAt(now).Wait > a.config.WaitTarget {
+		return ErrShed
+	}
 	if a.overload.isIdle(now) {
 		return nil
 	}

@@ -41,8 +41,8 @@ type controller interface {
 	// nextLimit returns the limit after a window of calls. The caller applies Min and
 	// Max, and passes the result to the next call.
 	nextLimit(limit float64, s sample) float64
-	// exceedsMaxLatency reports whether Gradient.MaxLatency is set, and latency is above it.
-	exceedsMaxLatency(latency time.Duration) bool
+	// maxLatency returns Gradient.MaxLatency, or 0.
+	maxLatency() time.Duration
 }
 
 // A sample describes the calls of one window.
@@ -94,9 +94,12 @@ type Gradient struct {
 	//
 	// Set it if several guards share one bottleneck, such as a Raft group or a database. Otherwise
 	// each takes the queue of the others for the baseline, and the latency keeps rising. Choose at
-	// least twice the time of a call without load, and at most half of the callers' timeout. If calls
-	// take longer than MaxLatency even without load, the limit can fall to Min. So keep streams and long
-	// polls out of such a guard.
+	// least twice the time of a call without load, and at most half of the callers' timeout. Keep
+	// streams and long polls out of such a guard, because they would lower its limit.
+	//
+	// With MaxLatency, the limit falls below Initial only while more than an eighth of the calls time out
+	// or are cancelled. So the service must be able to finish Initial calls of every guard in about
+	// MaxLatency. The wait also stays short throughout an overload; see AdaptiveConfig.WaitTarget.
 	MaxLatency time.Duration
 }
 
@@ -141,16 +144,14 @@ const (
 func (g *gradient) nextLimit(limit float64, s sample) float64 {
 	next := g.followBaseline(limit, s)
 	// An idle limit would not grow again, so it falls only if callers give up.
-	if !g.exceedsMaxLatency(s.latency) || s.isIdle(limit) && s.hangUps.count == 0 {
+	if g.config.MaxLatency == 0 || s.latency <= g.config.MaxLatency || s.isIdle(limit) && s.hangUps.count == 0 {
 		return next
 	}
 	g.slowGrowth = true
 	return min(next, limit*max(0.5, float64(g.config.MaxLatency)/float64(s.latency)))
 }
 
-func (g *gradient) exceedsMaxLatency(latency time.Duration) bool {
-	return g.config.MaxLatency > 0 && latency > g.config.MaxLatency
-}
+func (g *gradient) maxLatency() time.Duration { return g.config.MaxLatency }
 
 // followBaseline is nextLimit without MaxLatency.
 func (g *gradient) followBaseline(limit float64, s sample) float64 {
@@ -266,7 +267,7 @@ func (a AIMD) withDefaults(check *validate.Checker) Algorithm {
 
 func (a AIMD) newController() controller { return a }
 
-func (a AIMD) exceedsMaxLatency(time.Duration) bool { return false }
+func (a AIMD) maxLatency() time.Duration { return 0 }
 
 func (a AIMD) nextLimit(limit float64, s sample) float64 {
 	switch {

@@ -16,11 +16,9 @@ func Example_overload() {
 	defer stop()
 	node, command := nodes["a"], []byte("colour=red")
 	guard, err := breaker.NewAdaptive(breaker.AdaptiveConfig{
-		Algorithm:  breaker.Gradient{MaxLatency: 500 * time.Millisecond},
-		Min:        20,
-		WaitFor:    3 * time.Second,
-		WaitTarget: 2 * time.Second,
-		Waiting:    10_000,
+		Algorithm: breaker.Gradient{MaxLatency: 500 * time.Millisecond},
+		WaitFor:   3 * time.Second,
+		Waiting:   10_000,
 	})
 	if err != nil {
 		panic(err)

@@ -42,16 +42,15 @@ func (c cell) bulkhead() breaker.Guard {
 func (c cell) adaptive() breaker.Guard {
 	// No limit falls below one call, so one call of each guard has to fit.
 	maxLatency := max(min(500*ms, c.timeout/4), 2*c.alone(), c.timeFor(c.guards))
-	lowest := min(20, max(c.callsIn(maxLatency)/c.guards, 1))
+	initial := min(20, max(c.callsIn(maxLatency)/c.guards, 1))
 	config := breaker.AdaptiveConfig{
 		Algorithm: breaker.Gradient{MaxLatency: maxLatency},
-		Initial:   lowest,
-		Min:       lowest,
+		Initial:   initial,
 		WaitFor:   min(3*time.Second, c.timeout*7/10-maxLatency),
 		Waiting:   10_000,
 	}
 	if c.large {
-		config.WaitTarget = config.WaitFor * 2 / 3 // as in the manual, which also allows the default
+		config.WaitTarget = config.WaitFor * 2 / 3
 	}
 	return must(breaker.NewAdaptive(config))
 }
