@@ -135,7 +135,7 @@ type Config struct {
 	// KeepEntries is the number of entries before a snapshot that a node keeps. Followers
 	// that are behind by no more than that need no snapshot, unless their log is empty. The
 	// default is DefaultKeepEntries, as far as these entries fit into 32 MiB. A number that you
-	// set has no limit in bytes.
+	// set has no limit in bytes, and neither has the default while a follower catches up from a snapshot.
 	KeepEntries int
 	// DisableKeepEntries sets KeepEntries to 0.
 	DisableKeepEntries bool

@@ -145,3 +145,13 @@ func TestOnlyTheDefaultOfKeepEntriesHasALimitInBytes(t *testing.T) {
 		require.Equal(t, tt.kept, 11-r.core.FirstIndex(), "%+v", tt)
 	}
 }
+
+func TestLimitInBytesEndsNoHold(t *testing.T) {
+	r := newRetention(t, DefaultSnapshotBytes/4)
+	r.config.KeepEntries = 0
+	r.hold(0, "b", 1)
+	r.snapshotTaken(0, 10, 0)
+	require.True(t, r.isHeld(1))
+	r.tick(time.Hour)
+	require.EqualValues(t, 10, r.core.FirstIndex(), "the limit applies when the hold has ended")
+}
