@@ -88,7 +88,9 @@ func (c healthCheck) member(ctx context.Context, name string, leaderReport func(
 		}
 		return m
 	}
-	if leader.Flags&peer.ReportLate != 0 { // the news of a commit waits behind its entries, which is the leader's problem
+	// The news of a commit waits behind the entries of a late leader, which is the leader's problem.
+	// A learner still has to show that it has caught up, because AddVoter relies on that.
+	if leader.Flags&peer.ReportLate != 0 && c.local.status().Membership.IsVoter(name) {
 		r.Saved = max(r.Saved, c.index)
 	}
 	problem, _ := c.problem(r, slices.Contains(leader.Unheard, name))

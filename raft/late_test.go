@@ -48,3 +48,36 @@ func TestEntryThatIsTooLargeForThePathIsReported(t *testing.T) {
 		require.NoError(t, err)
 	})
 }
+
+// A cutTransport loses the large messages to the learner d, and the very large ones to all nodes.
+type cutTransport struct{ transport.Transport }
+
+func (c cutTransport) Send(to, service string, body []byte) error {
+	if len(body) > 10_000 || to == "d" && len(body) > 1000 {
+		return nil
+	}
+	return c.Transport.Send(to, service, body)
+}
+
+func TestLateLeaderDoesNotHideALearnerThatIsBehind(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t := w.T()
+		var nodes []*raft.Node
+		for _, name := range []string{"a", "b", "c", "d"} {
+			n := must(raft.Start(raft.Config{
+				Transport: cutTransport{w.Join(name)}, Storage: raft.NewMemoryStorage(), StateMachine: &recorder{},
+				Voters: abc, Learners: []string{"d"},
+			}))
+			defer n.Close()
+			nodes = append(nodes, n)
+		}
+		leader := nodes[0]
+		require.NoError(t, leader.Ready(t.Context()))
+		require.NoError(t, leader.TransferLeadership(t.Context(), "a"))
+		time.Sleep(time.Second)
+		must(leader.Propose(t.Context(), make([]byte, 2000)))
+		go func() { _, _ = leader.Propose(t.Context(), make([]byte, 20_000)) }()
+		time.Sleep(7 * time.Second)
+		require.Contains(t, must(leader.Health(t.Context())).Members[3].Problem, "the node has saved")
+	})
+}
