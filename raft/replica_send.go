@@ -14,6 +14,9 @@ import (
 // maxBody is the size of a body with the messages of one group.
 const maxBody = 2 * maxAppendBytes
 
+// maxJoiningMessage is the size of entries above which a message begins a new body.
+const maxJoiningMessage = 32 << 10
+
 // An encodeBuffer holds an encoded body.
 type encodeBuffer struct{ body []byte }
 
@@ -103,13 +106,14 @@ func (r *replica) countSent(err error, messages, bytes int) {
 
 // messagesInNextBody returns how many of the messages go into the next body: those to the same
 // node, up to maxBody bytes, but at least one. Entries for a follower that catches up begin a new
-// body, because a slow link delivers no part of a large body early.
+// body, and so does a large message, because a slow link delivers no part of a large body early.
 func messagesInNextBody(messages []core.Message) int {
 	size := 0
 	for i := range messages {
-		size += core.SizeOf(messages[i].Entries)
+		own := core.SizeOf(messages[i].Entries)
+		size += own
 		catchUp := len(messages[i].Entries) > 0 && messages[i].Index < messages[i].Commit
-		if i > 0 && (messages[i].To != messages[0].To || size > maxBody || catchUp || peer.IsConfirmation(&messages[i])) {
+		if i > 0 && (messages[i].To != messages[0].To || size > maxBody || own > maxJoiningMessage || catchUp || peer.IsConfirmation(&messages[i])) {
 			return i
 		}
 	}

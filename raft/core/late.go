@@ -60,16 +60,21 @@ func (c *Core) checkBacklog() {
 // maxSmallAppend is the size up to which transport/tcp queues a message in front of small calls.
 const maxSmallAppend = 32 << 10
 
-// waitsForLargerBatch reports whether the last entries of the log wait for further ones, or for the
-// replies to all earlier ones, as in Nagle's algorithm. They would only join a long queue, and
-// confirmations cannot overtake a queue of small messages.
+func isSmallAppend(entries []Entry) bool {
+	return SizeOf(entries)-len(entries)*EntryOverhead <= maxSmallAppend
+}
+
+// waitsForLargerBatch reports whether entries wait behind a backlog, as in Nagle's algorithm.
+// Confirmations cannot overtake a queue of small messages, but after one large message, transport/tcp
+// sends all further ones on another stream. That message waits until the queue is nearly empty, because
+// the other stream would take half of the link from the earlier entries.
 func (c *Core) waitsForLargerBatch(p *peer, entries []Entry) bool {
-	if !c.commitHasWaited(batchWait) || !c.config.Confirmations || p.inflight.n == 0 || !c.lacksOnlyMessages(p) {
+	hasBacklog := p.heldBack || c.commitHasWaited(batchWait)
+	if !hasBacklog || !c.config.Confirmations || p.inflight.n == 0 || p.sentLarge || !c.lacksOnlyMessages(p) {
 		return false
 	}
-	queueIsSmallMessages := p.inflight.bytes/p.inflight.n <= maxSmallAppend+EntryOverhead
 	reachesEnd := p.nextIndex+uint64(len(entries)) > c.log.last()
-	return queueIsSmallMessages && reachesEnd && SizeOf(entries)-len(entries)*EntryOverhead <= maxSmallAppend
+	return p.inflight.bytes > maxSmallAppend || reachesEnd && isSmallAppend(entries)
 }
 
 // continueLongTransfer gives a transfer more time while the transferee receives the backlog. A late
@@ -107,8 +112,13 @@ func (c *Core) lacksOnlyMessages(p *peer) bool {
 }
 
 // noticeDiskWait records that a follower has received all that was sent to it, but has not saved it.
+// Under load, entries are always on their way, so a save of half an election timeout counts too.
 func (c *Core) noticeDiskWait(p *peer, heartbeatReply *Message) {
-	if arrived, saved := heartbeatReply.Index, heartbeatReply.Hint; arrived+1 >= p.nextIndex && saved < arrived {
+	arrived, saved := heartbeatReply.Index, heartbeatReply.Hint
+	if saved >= p.unsavedIndex {
+		p.unsavedIndex, p.unsavedSince = arrived, c.now
+	}
+	if saved < arrived && (arrived+1 >= p.nextIndex || c.now-p.unsavedSince >= c.config.Election/2) {
 		p.waitsForDiskUntil = c.now + c.config.Election
 	}
 }

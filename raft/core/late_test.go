@@ -74,11 +74,25 @@ func TestLeaderWithABacklogBatchesSmallEntries(t *testing.T) {
 		return s.peer("b").nextIndex > s.LastIndex()
 	}
 	s.trickle(time.Second, "b", "c")
-	require.True(t, sendsAtOnce(1))
+	require.True(t, sendsAtOnce(maxSmallAppend))
 	s.trickle(time.Second, "b", "c")
+	sent := s.LastIndex()
 	require.False(t, sendsAtOnce(maxSmallAppend))
-	require.True(t, sendsAtOnce(1))
-	require.False(t, sendsAtOnce(1))
-	s.receive(Message{Kind: MsgAppendReply, From: "b", Term: s.term, Index: s.LastIndex() - 1})
+	require.False(t, sendsAtOnce(1), "the queue is still long")
+	s.receive(Message{Kind: MsgAppendReply, From: "b", Term: s.term, Index: sent})
 	require.Greater(t, s.peer("b").nextIndex, s.LastIndex())
+	require.True(t, sendsAtOnce(1), "one large message is enough")
+}
+
+func TestSlowDisksAreRecognizedWhileEntriesAreOnTheirWay(t *testing.T) {
+	s := startLeaderWithBacklog(t)
+	s.trickle(6*time.Second, "b", "c")
+	reply := Message{Kind: MsgHeartbeatReply, From: "b", Term: s.term, Index: s.LastIndex() - 1, Hint: s.commitIndex}
+	s.receive(reply)
+	require.Contains(t, s.StuckReason(), "have not reached b")
+	s.trickle(time.Second/2, "c")
+	s.receive(reply)
+	require.Contains(t, s.StuckReason(), "the storage is too slow on b;")
+	require.NoError(t, s.TransferLeadership(s.now, "b"))
+	require.False(t, s.trickle(time.Second/2, "b", "c"))
 }

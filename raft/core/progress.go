@@ -74,6 +74,11 @@ type peer struct {
 	lastConfirmation      time.Duration // time of the last MsgConfirmReply
 
 	waitsForDiskUntil time.Duration // see noticeDiskWait
+	unsavedIndex      uint64        // the entry whose save noticeDiskWait is timing
+	unsavedSince      time.Duration
+
+	sentLarge bool // since inflight was last empty; see waitsForLargerBatch
+	heldBack  bool // waitsForLargerBatch has held entries back, and some of them are not sent yet
 }
 
 // startProbing continues after the last entry that the peer has acknowledged.

@@ -10,8 +10,8 @@ import (
 // The first half of this file runs on the leader, the second half on the followers
 // (section 3.5).
 
-// catchUpBytes limits a message with entries that are already committed. On a slow link, a
-// follower that catches up then still gets and answers a message in every election timeout.
+// catchUpBytes limits a message with entries that are already committed, or were held back. On a slow
+// link, the follower then still gets and answers a message in every election timeout.
 const catchUpBytes = 64 << 10
 
 // sendAppend sends entries to a follower until the follower has all of them or the limits
@@ -32,11 +32,12 @@ func (c *Core) sendAppend(p *peer, always bool) {
 			return
 		}
 		limit := c.config.MaxAppendBytes
-		if p.nextIndex <= c.commitIndex {
+		if p.nextIndex <= c.commitIndex || p.heldBack {
 			limit = min(limit, catchUpBytes)
 		}
 		entries := c.log.slice(p.nextIndex, last, limit)
 		if c.waitsForLargerBatch(p, entries) {
+			p.heldBack = true
 			return
 		}
 		always = false
@@ -53,6 +54,8 @@ func (c *Core) sendAppend(p *peer, always bool) {
 			return
 		}
 		p.nextIndex += uint64(len(entries))
+		p.heldBack = p.heldBack && p.nextIndex <= last
+		p.sentLarge = p.sentLarge && p.inflight.n > 0 || !isSmallAppend(entries)
 		p.inflight.add(p.nextIndex-1, SizeOf(entries))
 	}
 }

@@ -111,3 +111,19 @@ func TestGuardABulkLoadWhoseCallersWaitKeepsItsLeader(t *testing.T) {
 		require.Equal(t, term, leader.Status().Term)
 	})
 }
+
+// The burst fills the link for four seconds. Later commands must not take the link from it.
+func TestGuardABurstOfSmallCommandsKeepsItsShareOfTheLink(t *testing.T) {
+	onNetwork(t, link{10 * ms, 5}, func(t *testing.T, w *network) {
+		leader := w.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
+		results := make(chan error, 100)
+		for range cap(results) {
+			go func() { results <- within(5*time.Second, propose(leader, 25_000)) }()
+			pause(ms)
+		}
+		require.Zero(t, offerCommands(leader, 6*time.Second, 5*time.Second)())
+		for range cap(results) {
+			require.NoError(t, <-results)
+		}
+	})
+}
