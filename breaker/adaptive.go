@@ -52,7 +52,8 @@ type AdaptiveConfig struct {
 	//
 	// With Gradient.MaxLatency, a caller is overloaded once 20 of its calls have waited in vain: they
 	// were dropped, cancelled or timed out. WaitTarget then also applies to the calls that already wait.
-	// That ends when the caller has lost no call for WaitFor, or else after ten times WaitFor.
+	// That ends when the caller has lost no call for WaitFor, or else after ten times WaitFor. A call
+	// that leaves the queue within half of WaitFor does not count.
 	WaitTarget time.Duration
 
 	// Shares gives callers a larger or smaller share of the limit, by the name that is

@@ -36,6 +36,17 @@ func TestMaxLatencyLetsAQueueDrainThatLosesNoCall(t *testing.T) {
 	})
 }
 
+func TestEarlyHangUpsDuringAPauseShedNoOtherCall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newFixedAdaptive(t, 1, configWithMaxLatency())
+		go sendRequests(handlerTaking(a, 2*time.Second), 1, 1, time.Minute)
+		synctest.Wait()
+		h := handlerTaking(a, time.Millisecond)
+		go sendRequests(h, 50, 1, 500*time.Millisecond)
+		require.Equal(t, 150, sendRequests(h, 50, 3, 5*time.Second))
+	})
+}
+
 func TestOnlyLostCallsTakeTheLimitBelowInitial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := newAdaptive(t, configWithMaxLatency())

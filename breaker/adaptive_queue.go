@@ -94,7 +94,9 @@ func (a *Adaptive) wait(ctx context.Context, w *waiter) error {
 		a.releaseSlot(w.caller, a.now())
 	}
 	a.stats.GaveUp++
-	a.recordLoss(w.caller, w.queuedAt, a.now())
+	if now := a.now(); w.callAt(now).Wait >= a.config.WaitFor/2 { // a call that leaves early costs the others nothing
+		a.recordLoss(w.caller, w.queuedAt, now)
+	}
 	a.overload.recordGaveUp(w)
 	return contextEnded(ctx)
 }

@@ -99,7 +99,7 @@ type Gradient struct {
 	//
 	// With MaxLatency, the limit falls below Initial only while more than an eighth of the calls time out
 	// or are cancelled. So the service must be able to finish Initial calls of every guard in about
-	// MaxLatency. The wait also stays short throughout an overload; see AdaptiveConfig.WaitTarget.
+	// MaxLatency. MaxLatency also changes when the wait is shortened; see AdaptiveConfig.WaitTarget.
 	MaxLatency time.Duration
 }
 

@@ -36,9 +36,11 @@ type api struct {
 
 func newAPI(s *server.Server, state *stock) (*api, error) {
 	config := breaker.AdaptiveConfig{
-		Algorithm: breaker.Gradient{MaxLatency: 500 * time.Millisecond}, // at least twice a request without load
-		WaitFor:   3 * time.Second,                                      // longer than an election, and shorter than requestTimeout
-		Waiting:   10_000,
+		Algorithm:  breaker.Gradient{MaxLatency: 500 * time.Millisecond}, // at least twice a request without load
+		Min:        20,                                                   // lets writes share a batch on slow disks, even if some clients hang up
+		WaitFor:    3 * time.Second,                                      // longer than an election, and shorter than requestTimeout
+		WaitTarget: 2 * time.Second,                                      // refuses few requests after an outage; less gives faster answers in an overload
+		Waiting:    10_000,
 	}
 	reads, readsErr := breaker.NewAdaptive(config)
 	writes, writesErr := breaker.NewAdaptive(config)

@@ -48,7 +48,8 @@ type Rule struct {
 	timeout  time.Duration // of the calls that missed their deadlines; 0 if there are none
 	lastCall int64
 
-	score               int // misses raise it, and calls that end in time lower it
+	score               int   // misses raise it, and calls that end in time lower it
+	total               int64 // the score since firstMiss, without the limit of fullScore
 	firstMiss, lastMiss int64
 	missedWait          time.Duration // the wait of the last miss, up to its timeout
 
@@ -72,19 +73,22 @@ func (r *Rule) Missed(now int64, c Call) {
 		return // it does not show that the queue is too long for the calls with more time
 	}
 	if isShorter || !r.covers(c) {
-		*r = Rule{timeout: c.Timeout, lastCall: now, firstMiss: now, lastMiss: now}
+		*r = Rule{timeout: c.Timeout, lastCall: now}
 	}
 	if r.isShedding(now) {
 		return
 	}
-	hasRecovered := r.score == 0 && time.Duration(now-r.lastMiss) > r.timeout/4 // misses come in runs
+	// Misses come in runs, so a short run of calls that end in time is no recovery.
+	hasRecovered := r.total == 0 || r.score == 0 && time.Duration(now-r.lastMiss) > r.timeout/4
 	if hasRecovered || !r.isWithin(shedFor, r.lastMiss, now) {
 		r.score = 0
+		r.total = 0
 		r.firstMiss = now
 	}
 	r.lastMiss = now
 	r.missedWait = min(c.Wait, c.Timeout)
 	r.score = min(fullScore, r.score+missWeight)
+	r.total += missWeight
 	isLasting := r.hasShedRecently(now) || !r.isWithin(1, r.firstMiss, now)
 	if r.score == fullScore && isLasting {
 		r.beginShedding(now, 0)
@@ -92,7 +96,10 @@ func (r *Rule) Missed(now int64, c Call) {
 }
 
 // EndedInTime records that a call has ended before its deadline, although it had waited long.
-func (r *Rule) EndedInTime() { r.score = max(0, r.score-1) }
+func (r *Rule) EndedInTime() {
+	r.score = max(0, r.score-1)
+	r.total = max(0, r.total-1)
+}
 
 // RecordWait records how long the queue takes at present.
 func (r *Rule) RecordWait(now int64, wait time.Duration) {

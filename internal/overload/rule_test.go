@@ -58,6 +58,15 @@ func TestSheddingBeginsOnlyInALastingOverload(t *testing.T) {
 	}
 }
 
+func TestRunsOfMissesCountByTheirShare(t *testing.T) {
+	for inTime, want := range map[int]bool{25: true, 50: false} {
+		var l timeline
+		miss := l.miss(time.Second)
+		l.repeat(2*time.Second, miss, miss, miss, miss, miss, l.endInTime(inTime))
+		require.Equal(t, want, l.sheds(), inTime)
+	}
+}
+
 func TestWhichCallsAreRefused(t *testing.T) {
 	var l timeline
 	l.overload()
