@@ -89,9 +89,9 @@ func (c healthCheck) member(ctx context.Context, name string, leaderReport func(
 		return m
 	}
 	// The news of a commit waits behind the entries of a late leader, which is the leader's problem.
-	// A learner still has to show that it has caught up, because AddVoter relies on that.
+	// So it is enough that a voter has saved the committed entries.
 	if leader.Flags&peer.ReportLate != 0 && c.local.status().Membership.IsVoter(name) {
-		r.Saved = max(r.Saved, c.index)
+		r.Saved = max(r.Saved, r.SavedInTerm)
 	}
 	problem, _ := c.problem(r, slices.Contains(leader.Unheard, name))
 	return MemberHealth{

@@ -2,6 +2,7 @@ package raft_test
 
 import (
 	"context"
+	"slices"
 	"testing"
 	"time"
 
@@ -49,7 +50,7 @@ func TestEntryThatIsTooLargeForThePathIsReported(t *testing.T) {
 	})
 }
 
-// A cutTransport loses the large messages to the learner d, and the very large ones to all nodes.
+// A cutTransport loses the large messages to the node d, and the very large ones to all nodes.
 type cutTransport struct{ transport.Transport }
 
 func (c cutTransport) Send(to, service string, body []byte) error {
@@ -59,14 +60,16 @@ func (c cutTransport) Send(to, service string, body []byte) error {
 	return c.Transport.Send(to, service, body)
 }
 
-func TestLateLeaderDoesNotHideALearnerThatIsBehind(t *testing.T) {
+// underLateLeader calls check with the health of a group whose leader a is late, and in which d lacks
+// a committed entry.
+func underLateLeader(t *testing.T, voters, learners []string, check func(*testing.T, raft.Health)) {
 	sim.Run(t, sim.Config{}, func(w *sim.World) {
 		t := w.T()
 		var nodes []*raft.Node
-		for _, name := range []string{"a", "b", "c", "d"} {
+		for _, name := range slices.Concat(voters, learners) {
 			n := must(raft.Start(raft.Config{
 				Transport: cutTransport{w.Join(name)}, Storage: raft.NewMemoryStorage(), StateMachine: &recorder{},
-				Voters: abc, Learners: []string{"d"},
+				Voters: voters, Learners: learners,
 			}))
 			defer n.Close()
 			nodes = append(nodes, n)
@@ -78,6 +81,19 @@ func TestLateLeaderDoesNotHideALearnerThatIsBehind(t *testing.T) {
 		must(leader.Propose(t.Context(), make([]byte, 2000)))
 		go func() { _, _ = leader.Propose(t.Context(), make([]byte, 20_000)) }()
 		time.Sleep(7 * time.Second)
-		require.Contains(t, must(leader.Health(t.Context())).Members[3].Problem, "the node has saved")
+		check(t, must(leader.Health(t.Context())))
+	})
+}
+
+func TestLateLeaderDoesNotHideALearnerThatIsBehind(t *testing.T) {
+	underLateLeader(t, abc, []string{"d"}, func(t *testing.T, h raft.Health) {
+		require.Contains(t, h.Members[3].Problem, "the node has saved")
+		require.NoError(t, h.CanStop("a"))
+	})
+}
+
+func TestLateLeaderDoesNotHideAVoterThatIsBehind(t *testing.T) {
+	underLateLeader(t, []string{"a", "b", "d"}, nil, func(t *testing.T, h raft.Health) {
+		require.ErrorContains(t, h.CanStop("a"), `"d": the node has saved`)
 	})
 }

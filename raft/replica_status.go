@@ -135,6 +135,9 @@ func (r *replica) reportProgress() peer.Report {
 		report.SnapshotFailure = failure.Error()
 	}
 	report.Group, report.Saved = r.groupID(), min(c.SavedIndex(), c.CommitIndex())
+	if last := c.Entries(c.SavedIndex(), c.SavedIndex(), 0); len(last) > 0 && last[0].Term == c.Term() {
+		report.SavedInTerm = last[0].Index
+	}
 	report.SaveAge, report.ApplyAge = r.watchdog.storage.age, r.watchdog.lag.age
 	return report
 }
