@@ -23,19 +23,22 @@ func (refusal) Error() string {
 	return "unsupported operation: the type has no JSON: save the values that it was created from"
 }
 
-// Is matches errors.ErrUnsupported for every caller except encoding/json. Since Go 1.27, that
+// Unwrap returns errors.ErrUnsupported to every caller except encoding/json. Since Go 1.27, that
 // package replaces a matching error by its own, so the user would lose the advice and the match.
 //
 // A method MarshalJSONTo with another error is no alternative. It would take precedence over the
 // MarshalJSON of a user's struct that embeds one of our types.
-func (refusal) Is(target error) bool {
-	return target == errors.ErrUnsupported && !strings.HasPrefix(callerOfErrorsIs(), "encoding/json/")
+func (refusal) Unwrap() error {
+	if strings.HasPrefix(callerOfUnwrap(), "encoding/json/") {
+		return nil
+	}
+	return errors.ErrUnsupported
 }
 
-// callerOfErrorsIs returns the full name of the function that has called errors.Is.
-func callerOfErrorsIs() string {
+// callerOfUnwrap returns the full name of the nearest caller outside package errors.
+func callerOfUnwrap() string {
 	callers := make([]uintptr, 32)
-	n := runtime.Callers(3, callers) // without Callers, this function and refusal.Is
+	n := runtime.Callers(3, callers) // without Callers, this function and refusal.Unwrap
 	frames := runtime.CallersFrames(callers[:n])
 	for {
 		frame, more := frames.Next()

@@ -25,6 +25,7 @@ func TestRefuse(t *testing.T) {
 		require.NotErrorIs(t, err, io.EOF)
 		require.ErrorContains(t, err, "save the values that it was created from")
 	}
+	require.Equal(t, errors.ErrUnsupported, errors.Unwrap(direct))
 }
 
 type wrapper struct{}
