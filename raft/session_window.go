@@ -3,50 +3,96 @@ package raft
 import (
 	"context"
 	"fmt"
+	"math/rand/v2"
 	"slices"
 	"sync"
 
 	"github.com/parley-go/parley/internal/contexterror"
-	"github.com/parley-go/parley/internal/wait"
 )
 
 // A sessionWindow numbers the commands of a session. The numbers without a result span at most
 // MaxOutstanding, because the group does not store more results.
 type sessionWindow struct {
-	mu       sync.Mutex
-	last     uint64      // number of the latest command
-	pending  []uint64    // numbers of the commands without a result, in order
-	finished wait.Change // closed when a command has its result
+	mu        sync.Mutex
+	last      uint64          // number of the latest command
+	pending   []uint64        // numbers of the commands without a result, in order
+	waiters   []chan struct{} // oldest first; closing one wakes its caller
+	forNewest int             // how many of the next places go to the newest waiter
 }
 
 // startCommand returns the number of the next command, and the lowest number without a result. It
 // waits while the window is full.
 func (w *sessionWindow) startCommand(ctx context.Context) (seq, lowest uint64, err error) {
 	w.mu.Lock()
-	for len(w.pending) > 0 && w.last+1-w.pending[0] >= MaxOutstanding {
-		finished := w.finished.Next()
-		w.mu.Unlock()
-		select {
-		case <-finished:
-		case <-ctx.Done():
+	defer w.mu.Unlock()
+	for w.freePlaces() == 0 {
+		if !w.wait(ctx) {
 			return 0, 0, fmt.Errorf("%w: the session's window of %d commands is full (raft.MaxOutstanding): if the group is healthy, use more sessions",
 				contexterror.Of(ctx), MaxOutstanding)
 		}
-		w.mu.Lock()
 	}
-	defer w.mu.Unlock()
 	w.last++
 	w.pending = append(w.pending, w.last)
 	return w.last, w.pending[0], nil
 }
 
-// endCommand frees the place of a command, for which all waiters compete. In the order of arrival, no
-// command would succeed in an overload, because the oldest waiter has no time left.
+// endCommand records that a command has its result, and wakes a waiter for each place that this frees.
 func (w *sessionWindow) endCommand(seq uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	before := w.freePlaces()
 	if i, found := slices.BinarySearch(w.pending, seq); found {
 		w.pending = slices.Delete(w.pending, i, i+1)
 	}
-	w.finished.Announce()
+	for range w.freePlaces() - before {
+		w.wakeOne()
+	}
+}
+
+func (w *sessionWindow) freePlaces() int {
+	if len(w.pending) == 0 {
+		return MaxOutstanding
+	}
+	return MaxOutstanding - int(w.last+1-w.pending[0])
+}
+
+// wait releases mu until the caller is woken. It returns false if ctx ends first.
+func (w *sessionWindow) wait(ctx context.Context) bool {
+	if ctx.Err() != nil {
+		return false
+	}
+	woken := make(chan struct{})
+	w.waiters = append(w.waiters, woken)
+	w.mu.Unlock()
+	select {
+	case <-woken:
+		w.mu.Lock()
+		return true
+	case <-ctx.Done():
+		w.mu.Lock()
+	}
+	w.forNewest = min(w.forNewest+2, MaxOutstanding)
+	if i := slices.Index(w.waiters, woken); i >= 0 {
+		w.waiters = slices.Delete(w.waiters, i, i+1)
+	} else {
+		w.wakeOne() // in place of this caller, which was woken too late
+	}
+	return false
+}
+
+// wakeOne wakes a random waiter, so that none starves. For each waiter that has given up, two places
+// go to the newest one instead, because older waiters then have too little time left for a command.
+// In the order of arrival, no command would succeed in an overload.
+func (w *sessionWindow) wakeOne() {
+	if len(w.waiters) == 0 {
+		w.forNewest = 0
+		return
+	}
+	i := rand.IntN(len(w.waiters))
+	if w.forNewest > 0 {
+		w.forNewest--
+		i = len(w.waiters) - 1
+	}
+	close(w.waiters[i])
+	w.waiters = slices.Delete(w.waiters, i, i+1)
 }
