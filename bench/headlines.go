@@ -27,6 +27,17 @@ var headlines = []headline{
 	{"ratelimit: Allow, one goroutine", "five libraries", "ratelimit", "Allowed", "goroutines=1 | time"},
 	{"retry: a call that succeeds", "four libraries, with a context for each call", "retry", "Succeeds", "goroutines=1 | time"},
 	{"lb: the default policy, with the outcome of the call", "kratos", "lb", "Default", "backends=10 | time"},
+
+	// The largest losses in time, traffic and memory.
+	{"gossip: idle traffic, 64 simulated nodes", "memberlist", "gossip", "Quiet", "nodes=64 | bytes-per-second"},
+	{"gossip: idle goroutines, 64 simulated nodes", "memberlist", "gossip", "Quiet", "nodes=64 | goroutines"},
+	{"gossip: idle traffic on real TCP, 250 ms apart", "memberlist", "network", "Membership", "rtt=250ms | bytes-per-second"},
+	{"transport/tcp: traffic of an idle connection", "gRPC, which sends no pings", "network", "Calls", "rtt=2ms | idle-bytes-per-second"},
+	{"cache: many misses, with a load that costs nothing", "otter, groupcache", "cache", "Misses", "keys=loop, load=0s | time"},
+	{"pubsub: consume from a Log over TCP, one handler", "NATS JetStream, with each result confirmed", "pubsub", "Consume", "messages=1000, handlers=1, via=TCP | messages/s"},
+	{"pubsub/kafka: processor time, empty handlers", "franz-go with a goroutine for each partition", "kafka", "EmptyHandlers", "handler=empty | cpu-µs/record"},
+	{"server: peak memory, commands of 1 KiB", "hashicorp/raft, etcd", "memory", "Peak", "command=1KiB | running-MiB"},
+	{"ratelimit: p99 latency at twice the limit", "libraries whose wait is tuned", "overload", "RateLimit", "load=2 | p99"},
 }
 
 // lead returns the last column of the row, or nothing if the sections do not have it.
@@ -57,15 +68,16 @@ const chartFile = "headlines.svg"
 // headlineChart returns an SVG image with a bar for each headline. The bars begin at 1 on a
 // logarithmic axis, so that half and twice the speed have the same length.
 func headlineChart(sections map[string]string) string {
-	const width, rowHeight, labelEnd, xOfOne, perDoubling = 880, 22, 380, 510, 60
-	x := func(lead float64) float64 { return xOfOne + perDoubling*math.Log2(min(max(lead, 0.25), 16)) }
+	const width, rowHeight, labelEnd, xOfOne, perDoubling = 880, 22, 380, 630, 40
+	const lowest, highest = 1.0 / 64, 16
+	x := func(lead float64) float64 { return xOfOne + perDoubling*math.Log2(min(max(lead, lowest), highest)) }
 	rows := measuredHeadlines(sections)
 	bottom := rowHeight*len(rows) + 8
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="13">`+"\n", width, bottom+rowHeight)
 	b.WriteString(`<rect width="100%" height="100%" fill="white"/>` + "\n")
-	for tick := 0.25; tick <= 16; tick *= 2 {
-		fmt.Fprintf(&b, `<path d="M%.0f 4V%d" stroke="#ddd"/><text x="%.0f" y="%d" text-anchor="middle" fill="#555">%g×</text>`+"\n", x(tick), bottom, x(tick), bottom+15, tick)
+	for tick := lowest; tick <= highest; tick *= 4 {
+		fmt.Fprintf(&b, `<path d="M%.0f 4V%d" stroke="#ddd"/><text x="%.0f" y="%d" text-anchor="middle" fill="#555">%.2g×</text>`+"\n", x(tick), bottom, x(tick), bottom+15, tick)
 	}
 	for i, h := range rows {
 		lead, isTie := readLead(h.lead(sections))
