@@ -35,8 +35,8 @@ type Config struct {
 	// in proportion to a Timeout below 1 s.
 	//
 	// The 6 s are for bursts. Requests are late after Timeout, two round trips and 0.8 s for each MiB.
-	// If they keep being late for more than 40% of the time, the primary loses the 6 s, at the earliest
-	// after 12 s. Status.Warning then names it.
+	// If they keep being late for half of the time, or for a fifth with no quick batches in between,
+	// the primary loses the 6 s, at the earliest after 12 s. Status.Warning then names it.
 	//
 	// Default 1 s; from 10 ms to 1 h.
 	Timeout time.Duration

@@ -82,8 +82,11 @@ func (n *Node) limitGrace(extra, tick time.Duration) time.Duration {
 	l.follow(n.core.Primary())
 	usual := n.grace.usual(&n.config, n.quorumRoundTrip())
 	allowed := n.config.Timeout + usual
-	if time.Duration(n.grace.waited)*tick < allowed.Truncate(tick) {
-		l.credit(tick)
+	if n.grace.waited == 1 {
+		l.endWait()
+	}
+	if waited := time.Duration(n.grace.waited) * tick; waited < allowed.Truncate(tick) {
+		l.waitInTime(tick, waited <= allowed-n.config.Timeout/2)
 		return extra
 	}
 	l.charge(tick, maxLatenessUnits*n.config.bulkUnit())
