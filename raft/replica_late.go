@@ -63,8 +63,12 @@ func (r *replica) replaceLateLeader(now time.Duration) {
 	}
 }
 
+// minJudgedBytes keeps a few small commands of an impatient caller from speaking for a whole backlog.
+const minJudgedBytes = 128 << 10
+
 // callersHaveGivenUp reports whether no caller waits for most bytes of the commands that are committed
-// next. The caller holds mu.
+// next. It judges each start of the backlog from minJudgedBytes to maxAppendBytes, because callers that
+// have given up put new commands at its end. The caller holds mu.
 func (r *replica) callersHaveGivenUp() bool {
 	total, abandoned := 0, 0
 	for index, isAbandoned := range r.waiters.Proposed(r.core.Term(), r.core.CommitIndex()) {
@@ -73,7 +77,7 @@ func (r *replica) callersHaveGivenUp() bool {
 		if isAbandoned {
 			abandoned += size
 		}
-		if total >= maxAppendBytes {
+		if total >= maxAppendBytes || total >= minJudgedBytes && abandoned > total/2 {
 			break
 		}
 	}

@@ -52,6 +52,9 @@ func (s slowUplink) run(t *testing.T, seed int, f func(c *cell)) {
 	})
 }
 
+// beforeSlowing is how long checkRecovery runs the load on fast links.
+const beforeSlowing = 2 * time.Second
+
 // checkRecovery slows a node down under load. It records a fault unless, within two minutes, five
 // rounds of commands in a row take less than a second each.
 func (s slowUplink) checkRecovery(c *cell, node string, command func(context.Context) error) {
@@ -67,7 +70,7 @@ func (s slowUplink) checkRecovery(c *cell, node string, command func(context.Con
 			}
 		})
 	}
-	pause(2 * time.Second)
+	pause(beforeSlowing)
 	c.slowDown(node, s.mbit)
 	fastInARow.Store(0)
 	began := time.Now()
@@ -89,6 +92,15 @@ func TestDrawnSlowPrimary(t *testing.T) {
 			s.checkRecovery(c, g.primary(), g.propose(s.size))
 		})
 	}
+}
+
+// The batches take 1 s and 2 s in turn, so requests are late for only a third of the time.
+func TestPBFTReplacesAPrimaryThatIsNeverQuick(t *testing.T) {
+	s := slowUplink{rtt: 25 * ms, callers: 21, size: 13_026, mbit: 2.16}
+	onCell(t, link{s.rtt, 100}, s.size, func(c *cell) {
+		g := c.pbftGroup(pbft.Config{}, noResult)
+		s.checkRecovery(c, g.primary(), g.propose(s.size))
+	})
 }
 
 func TestPBFTSaysWhyItReplacesASlowPrimary(t *testing.T) {
@@ -138,6 +150,12 @@ func TestDrawnSlowLeader(t *testing.T) {
 		s.callers *= 5 // so that a round outlasts the timeout of a forwarded command
 		s.run(t, seed, func(c *cell) {
 			g := c.raftGroup(raft.Config{StateMachine: fixedResult{}})
+			deadline := time.Now().Add(beforeSlowing + time.Minute)
+			c.watch(time.Second, func() {
+				if time.Now().After(deadline) && g.nodes[1].Status().Leader == "a" {
+					c.fault("slow", "the leadership has not moved within a minute")
+				}
+			})
 			s.checkRecovery(c, "a", propose(g.nodes[1], s.size))
 			status := g.nodes[1].Status()
 			c.t.Logf("the leader is %q, and BehindReason is %q", status.Leader, status.BehindReason)
