@@ -134,7 +134,7 @@ func measureSection(folder string, p plan) (section, error) {
 	if slices.Contains(foldersThatSync, filepath.Clean(folder)) {
 		between = syncs.sample
 	}
-	facts := []string{origin(), fmt.Sprintf("Each value is the median of %d runs with `-benchtime %s`.", p.count, p.benchtime)}
+	facts := []string{origin(), p.sentence()}
 	measured, err := p.measure(folder, between)
 	if err != nil {
 		return section{}, err

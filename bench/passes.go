@@ -17,6 +17,14 @@ type plan struct {
 	count            int
 }
 
+// sentence tells a reader of the page how the values were measured.
+func (p plan) sentence() string {
+	if p.count == 1 {
+		return fmt.Sprintf("Each value is from one run with `-benchtime %s`.", p.benchtime)
+	}
+	return fmt.Sprintf("Each value is the median of %d runs with `-benchtime %s`.", p.count, p.benchtime)
+}
+
 // maxFailures is how many passes of a section are repeated because a peer has failed.
 const maxFailures = 2
 
