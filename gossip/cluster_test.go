@@ -183,6 +183,7 @@ func TestReady(t *testing.T) {
 		err := b.Ready(ctx)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		require.ErrorContains(t, err, `"a" belongs to another cluster`)
+		require.Equal(t, []string{"a"}, b.Status().OtherCluster)
 		require.Equal(t, []string{"a"}, names(a))
 
 		time.AfterFunc(time.Second, func() { b.Close() })
@@ -212,7 +213,9 @@ func TestLeave(t *testing.T) {
 		require.NoError(t, c.Leave(t.Context()))
 		time.Sleep(time.Second)
 		require.Equal(t, []string{"a"}, names(a))
+		start := time.Now()
 		require.NoError(t, a.Leave(t.Context()), "the last one")
+		require.Less(t, time.Since(start), time.Second, "it has no member to wait for")
 	})
 }
 
@@ -399,9 +402,11 @@ func testAddresses(t *testing.T) {
 	a := start("a", "second", gossip.NewAddresses(nil))
 	b := start("b", "here", addresses)
 	waitFor(t, b, gossip.Joined, "a")
-	address, err = addresses.Resolve("a")
-	require.NoError(t, err)
-	require.Equal(t, "second", address)
+	for range 100 {
+		address, err := addresses.Resolve("a")
+		require.NoError(t, err)
+		require.Equal(t, "second", address, "the seed answers there")
+	}
 
 	a.Close()
 	nodes[0].Close()
@@ -430,6 +435,7 @@ func testReadyReportsSendErrors(t *testing.T) {
 	err = cluster.Ready(ctx)
 	require.ErrorIs(t, err, context.DeadlineExceeded)
 	require.ErrorContains(t, err, "typo")
+	require.ErrorContains(t, err, transport.ErrUnreachable.Error())
 }
 
 // Closing from inside an event loop must not wait for the loop.

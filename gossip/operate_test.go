@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"sync"
@@ -14,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/callerror"
 	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/sim"
 )
@@ -145,6 +147,40 @@ func TestStatusShowsFailingDiscovery(t *testing.T) {
 		s.failLookups(nil)
 		time.Sleep(6 * time.Second)
 		require.NoError(t, a.Status().DiscoverErr)
+	})
+}
+
+func TestNodeThatDiscoversNoAddressStartsNoCluster(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, s := w.T(), &subnet{World: w, names: map[string]string{}}
+		a := s.start("a")
+		time.Sleep(time.Minute)
+		require.False(t, a.Status().Joined)
+		require.ErrorContains(t, a.CheckReady(t.Context()), "no address was returned by Config.Discover")
+	})
+}
+
+// A strayNode finds a node of another cluster at every address.
+type strayNode struct{ *sim.Transport }
+
+func (strayNode) Identify(_ context.Context, address string) (string, error) {
+	return "", &callerror.OtherClusterError{Node: address}
+}
+
+func TestLastingFailureOfDiscoveryIsLoggedOnce(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, node := w.T(), w.Join("a")
+		var logged strings.Builder
+		a := join(t, node, func(c *gossip.Config) {
+			c.Transport, c.Seeds = strayNode{node}, nil
+			c.Cluster, c.Addresses, c.Address = "test", gossip.NewAddresses(nil), "a:1"
+			c.Discover = func(context.Context) ([]string, error) { return []string{"b:1", "c:1", "d:1", "e:1"}, nil }
+			c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+		})
+		time.Sleep(time.Minute)
+		require.NoError(t, a.Close())
+		require.Equal(t, 1, strings.Count(logged.String(), "no seed was found"))
+		require.Contains(t, logged.String(), "belongs to another cluster")
 	})
 }
 

@@ -129,6 +129,7 @@ func TestLongListsAreSplit(t *testing.T) {
 		other.step(0, "n000", m)
 	}
 	require.Greater(t, parts, 5)
+	require.Less(t, parts, 50, "a part has many members")
 	require.Greater(t, pulls, 5)
 	require.Equal(t, 5003, known)
 	require.Len(t, other.peers, 5002, "all but the one it has")
