@@ -2,6 +2,8 @@ package pubsub
 
 import (
 	"errors"
+	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"sync"
@@ -103,6 +105,27 @@ func TestDeleteTopicWhileItIsInUse(t *testing.T) {
 		users.Wait()
 		f.add(1, "")
 		require.Empty(t, f.inspect(false))
+	})
+}
+
+func TestRetentionGoesOnIfATopicIsDeletedMeanwhile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		warnings, output := io.Pipe()
+		f := newFixture(t, 1, LogConfig{MaxAge: time.Minute, DropUnsettled: true, Logger: slog.New(slog.NewTextHandler(output, nil))})
+		defer func() { _ = f.Close() }()
+		f.consumeBriefly(Group{}, succeed)
+		for _, topic := range []string{"t", "u", "v"} {
+			_, err := f.Append(t.Context(), topic, "", nil)
+			require.NoError(t, err)
+		}
+		_, err := warnings.Read(make([]byte, 1)) // retention now waits in its warning about "t"
+		require.NoError(t, err)
+		assert.NoError(t, f.DeleteTopic(t.Context(), "u"))
+		require.NoError(t, warnings.Close())
+		time.Sleep(time.Second)
+		kept, err := collect(f.Read(t.Context(), "v", Oldest))
+		require.NoError(t, err)
+		require.Empty(t, kept)
 	})
 }
 

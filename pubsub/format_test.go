@@ -83,6 +83,16 @@ func TestWireFormatIsFrozen(t *testing.T) {
 	requireGolden(t, "testdata/wire.txt", lines.String())
 }
 
+func TestErrorsKeepTheirKindOnTheWire(t *testing.T) {
+	for _, kind := range wireErrors {
+		sent := errorResponse(fmt.Errorf("append: %w", kind))
+		sent.version = 1
+		var received response
+		require.NoError(t, received.decode(sent.encode()))
+		require.ErrorIs(t, received.err(), kind)
+	}
+}
+
 func TestNewerFormatIsNotCorrupt(t *testing.T) {
 	withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {
 		_, err := f.handleRemote(t.Context(), "a", []byte{wireVersion + 1})

@@ -50,7 +50,7 @@ func TestInvalidSubjectsAndPatterns(t *testing.T) {
 		_, err = b.Subscribe(tt.name, SubscribeConfig{})
 		require.EqualError(t, err, strings.Replace(tt.err, "subject", "pattern", 1))
 	}
-	for _, subject := range []string{"a.*", ">", "a*"} {
+	for _, subject := range []string{"a.*", "*", ">", "a*"} {
 		_, err := b.Publish(t.Context(), subject, 1)
 		require.ErrorIs(t, err, ErrInvalid)
 		require.ErrorContains(t, err, "contains a wildcard")
