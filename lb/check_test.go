@@ -304,6 +304,8 @@ func startGRPCServer(t testing.TB) lb.Backend {
 			reply("\x00\x00\x00\x00\x02\x08\x02", "0", "")
 		case "\x00\x00\x00\x00\x06\x0a\x04half":
 			reply("\x00\x00\x00", "0", "")
+		case "\x00\x00\x00\x00\x07\x0a\x05proxy":
+			w.WriteHeader(http.StatusBadGateway)
 		case "\x00\x00\x00\x00\x06\x0a\x04hang":
 			<-r.Context().Done()
 		default:
@@ -323,6 +325,7 @@ func TestGRPCCheck(t *testing.T) {
 	require.NoError(t, check("good"))
 	require.ErrorContains(t, check("bad"), "serving status 2")
 	require.ErrorContains(t, check("half"), "not a HealthCheckResponse")
+	require.ErrorContains(t, check("proxy"), "HTTP status 502")
 	require.ErrorContains(t, check("other"), `gRPC status "5": unknown service`)
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()

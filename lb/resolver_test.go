@@ -205,6 +205,7 @@ func TestWatcherKeepsBackendsAfterFailedLookups(t *testing.T) {
 func TestWatcherTellsARefusalFromAMissingRecord(t *testing.T) {
 	ip4, ip6 := addresses("10.0.0.1"), addresses("fd00::1")
 	both := map[string][]any{"A svc.test.": ip4, "AAAA svc.test.": ip6}
+	onlyIPv4 := map[string][]any{"A svc.test.": ip4}
 	onlyIPv6 := map[string][]any{"AAAA svc.test.": ip6}
 	for name, c := range map[string]struct {
 		before, after map[string][]any
@@ -216,6 +217,7 @@ func TestWatcherTellsARefusalFromAMissingRecord(t *testing.T) {
 		"IPv6 is refused":        {both, both, typeAAAA, 2, true},
 		"IPv4 is removed":        {both, onlyIPv6, 0, 1, false},
 		"unused IPv4 is refused": {onlyIPv6, onlyIPv6, typeA, 1, false},
+		"unused IPv6 is refused": {onlyIPv4, onlyIPv4, typeAAAA, 1, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := &nameServer{zone: c.before}
