@@ -16,8 +16,15 @@ type sessionWindow struct {
 	mu        sync.Mutex
 	last      uint64          // number of the latest command
 	pending   []uint64        // numbers of the commands without a result, in order
-	waiters   []chan struct{} // oldest first; closing one wakes its caller
+	waiters   []*windowWaiter // oldest first
+	left      int             // how many of the waiters have left
 	forNewest int             // how many of the next places go to the newest waiter
+}
+
+// A windowWaiter is a caller that waits for a place.
+type windowWaiter struct {
+	woken   chan struct{} // is closed to wake the caller
+	hasLeft bool
 }
 
 // startCommand returns the number of the next command, and the lowest number without a result. It
@@ -61,29 +68,42 @@ func (w *sessionWindow) wait(ctx context.Context) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	woken := make(chan struct{})
-	w.waiters = append(w.waiters, woken)
+	waiter := &windowWaiter{woken: make(chan struct{})}
+	w.waiters = append(w.waiters, waiter)
 	w.mu.Unlock()
 	select {
-	case <-woken:
+	case <-waiter.woken:
 		w.mu.Lock()
 		return true
 	case <-ctx.Done():
 		w.mu.Lock()
 	}
 	w.forNewest = min(w.forNewest+2, MaxOutstanding)
-	if i := slices.Index(w.waiters, woken); i >= 0 {
-		w.waiters = slices.Delete(w.waiters, i, i+1)
-	} else {
+	select {
+	case <-waiter.woken:
 		w.wakeOne() // in place of this caller, which was woken too late
+	default:
+		waiter.hasLeft = true
+		w.left++
+		w.sweepAbove(len(w.waiters) / 2)
 	}
 	return false
+}
+
+// sweepAbove removes the waiters that have left, if they exceed a number. Removing each one by itself
+// would take quadratic time when many callers give up together.
+func (w *sessionWindow) sweepAbove(limit int) {
+	if w.left > limit {
+		w.waiters = slices.DeleteFunc(w.waiters, func(waiter *windowWaiter) bool { return waiter.hasLeft })
+		w.left = 0
+	}
 }
 
 // wakeOne wakes a random waiter, so that none starves. For each waiter that has given up, two places
 // go to the newest one instead, because older waiters then have too little time left for a command.
 // In the order of arrival, no command would succeed in an overload.
 func (w *sessionWindow) wakeOne() {
+	w.sweepAbove(0)
 	if len(w.waiters) == 0 {
 		w.forNewest = 0
 		return
@@ -93,6 +113,6 @@ func (w *sessionWindow) wakeOne() {
 		w.forNewest--
 		i = len(w.waiters) - 1
 	}
-	close(w.waiters[i])
+	close(w.waiters[i].woken)
 	w.waiters = slices.Delete(w.waiters, i, i+1)
 }
