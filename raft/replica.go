@@ -62,6 +62,8 @@ type replica struct {
 	stuck    bool          // see warnIfStuck
 	lateTerm uint64        // the last term that this node has led, if it was late at the last tick of it; otherwise 0
 
+	judgedIndex uint64 // where the backlog of a late leader ended when its start was abandoned
+
 	founders []core.Disk // the disks that entry 1 registers, if this process has applied it
 
 	published publishedState

@@ -112,6 +112,27 @@ func TestGuardABulkLoadWhoseCallersWaitKeepsItsLeader(t *testing.T) {
 	})
 }
 
+// The abandoned command is at the start of the backlog for seconds, but most bytes are awaited.
+func TestGuardABulkLoadKeepsItsLeaderBesideALargeAbandonedCommand(t *testing.T) {
+	onCell(t, link{20 * ms, 1}, 100_000, func(c *cell) {
+		leader := c.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
+		term := leader.Status().Term
+		for range 10 {
+			c.watch(10*ms, func() {
+				if err := propose(leader, c.size)(c.ctx); err != nil {
+					c.fault("failed", err.Error())
+				}
+			})
+			pause(50 * ms)
+		}
+		for range 3 {
+			require.ErrorIs(c.t, within(5*time.Second, propose(leader, 500_000)), raft.ErrUncertain)
+			pause(10 * time.Second)
+		}
+		require.Equal(c.t, term, leader.Status().Term)
+	})
+}
+
 // The burst fills the link for four seconds. Later commands must not take the link from it.
 func TestGuardABurstOfSmallCommandsKeepsItsShareOfTheLink(t *testing.T) {
 	onNetwork(t, link{10 * ms, 5}, func(t *testing.T, w *network) {
