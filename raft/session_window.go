@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/parley-go/parley/internal/contexterror"
 )
@@ -23,8 +24,13 @@ type sessionWindow struct {
 
 // A windowWaiter is a caller that waits for a place.
 type windowWaiter struct {
-	woken   chan struct{} // is closed to wake the caller
-	hasLeft bool
+	woken    chan struct{} // is closed to wake the caller
+	deadline time.Time     // zero if the caller has none
+	hasLeft  bool
+}
+
+func (w *windowWaiter) hasMoreTimeThan(other *windowWaiter) bool {
+	return !other.deadline.IsZero() && (w.deadline.IsZero() || w.deadline.After(other.deadline))
 }
 
 // startCommand returns the number of the next command, and the lowest number without a result. It
@@ -69,6 +75,7 @@ func (w *sessionWindow) wait(ctx context.Context) bool {
 		return false
 	}
 	waiter := &windowWaiter{woken: make(chan struct{})}
+	waiter.deadline, _ = ctx.Deadline()
 	w.waiters = append(w.waiters, waiter)
 	w.mu.Unlock()
 	select {
@@ -101,6 +108,7 @@ func (w *sessionWindow) sweepAbove(limit int) {
 
 // wakeOne wakes a random waiter, so that none starves. For each waiter that has given up, two places
 // go to the newest one instead, because older waiters then have too little time left for a command.
+// The random waiter keeps its place if its deadline is later.
 // In the order of arrival, no command would succeed in an overload.
 func (w *sessionWindow) wakeOne() {
 	w.sweepAbove(0)
@@ -111,7 +119,9 @@ func (w *sessionWindow) wakeOne() {
 	i := rand.IntN(len(w.waiters))
 	if w.forNewest > 0 {
 		w.forNewest--
-		i = len(w.waiters) - 1
+		if newest := len(w.waiters) - 1; !w.waiters[i].hasMoreTimeThan(w.waiters[newest]) {
+			i = newest
+		}
 	}
 	close(w.waiters[i].woken)
 	w.waiters = slices.Delete(w.waiters, i, i+1)

@@ -108,3 +108,26 @@ func TestAnOverloadedWindowServesCallersThatHaveTimeLeft(t *testing.T) {
 		require.Greater(t, inTime.Load(), int64(rounds*MaxOutstanding*9/10))
 	})
 }
+
+// With each free place, one impatient caller has given up and a newer one waits.
+func TestAPatientWaiterIsServedInAnOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := fullWindow(t)
+		start := func(timeout time.Duration) bool {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			defer cancel()
+			_, _, err := w.startCommand(ctx)
+			return err == nil
+		}
+		var served atomic.Bool
+		go func() { served.Store(start(time.Hour)) }()
+		for seq := range uint64(MaxOutstanding) {
+			start(time.Second)
+			go start(time.Second)
+			synctest.Wait()
+			w.endCommand(seq + 1)
+			synctest.Wait()
+		}
+		require.True(t, served.Load())
+	})
+}
