@@ -115,7 +115,7 @@ func (m *member) clientOptions(ctx context.Context, fetchWait time.Duration) []k
 		kgo.HeartbeatInterval(time.Second),
 		kgo.RebalanceTimeout(m.session() + min(m.Grace, 24*time.Hour) + time.Minute),
 		kgo.FetchMaxWait(min(fetchWait, maxFetchWait)),
-		kgo.ConsumePreferringLagFn(nil),
+		kgo.ConsumePreferringLagFn(m.throttler.orderFetch),
 		kgo.FetchIsolationLevel(kgo.ReadCommitted()),
 		kgo.KeepControlRecords(), // a commit must pass the marker at the end of a transaction
 		kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()),

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -14,6 +15,9 @@ import (
 
 // stallAfter is how long a partition may wait for Kafka without an error before it is a problem.
 const stallAfter = 30 * time.Second
+
+// starvedAfter is how long a partition may wait for its turn under a quota before it is a problem.
+const starvedAfter = 5 * time.Minute
 
 // longestTransaction is the default of transaction.max.timeout.ms. A longer one counts as hanging.
 const longestTransaction = 15 * time.Minute
@@ -29,6 +33,14 @@ type delayError struct{ error }
 
 // OnlyDelays makes package metrics/prometheus report a warning.
 func (delayError) OnlyDelays() bool { return true }
+
+// checkStarved returns a delayError if a partition has waited too long under a quota, and otherwise nil.
+func (m *member) checkStarved(id int32, s stall) error {
+	if time.Since(s.since) < starvedAfter {
+		return nil
+	}
+	return delayError{fmt.Errorf("partition %d of topic %s is behind and has had no record for %v, while %w", id, m.topic, starvedAfter, errThrottled)}
+}
 
 // explainStalls returns why one of some partitions gets no records although it is behind its end.
 // The client is silent about errors that it retries, open transactions, and offsets without
@@ -46,6 +58,7 @@ func (m *member) explainStalls(ctx context.Context, stalls map[int32]stall) erro
 	hasUsedQuota := false // the records of fetchOnce are discarded, but count against a quota
 	for id, s := range stalls {
 		if isSlowed, err := m.throttler.explainStall(id); hasUsedQuota && isSlowed && err == nil {
+			delay = cmp.Or(delay, m.checkStarved(id, s))
 			continue
 		}
 		f, next, err := m.fetchOnce(ctx, described, id, s.position)
@@ -56,6 +69,7 @@ func (m *member) explainStalls(ctx context.Context, stalls map[int32]stall) erro
 		isSlowed, quotaErr := m.throttler.explainStall(id)
 		if errors.Is(err, errThrottled) || isSlowed && len(f.Records) > 0 {
 			f, err = kgo.FetchPartition{}, quotaErr
+			delay = cmp.Or(delay, m.checkStarved(id, s))
 		}
 		switch {
 		case err != nil:

@@ -28,19 +28,25 @@ type throttler struct {
 	brokers      map[int32]brokerThrottle
 	partitions   map[int32]fetchState // all that were ever assigned
 	produceAfter time.Time
+	serial       uint64 // counts the responses to fetches, and their batches
 }
 
 type brokerThrottle struct {
 	// A throttle follows its response at once, and does not name it.
 	hasAnsweredFetch, hasAnsweredProduce bool
 
-	until       time.Time // the end of the latest throttle of a fetch
-	noDataSince time.Time // the first throttle after the latest batch, or zero
+	until        time.Time // the end of the latest throttle of a fetch
+	noDataSince  time.Time // the first throttle after the latest batch, or zero
+	shuffleUntil time.Time
+	response     uint64 // the serial number of the latest response to a fetch
 }
+
+func (b brokerThrottle) hasRecentThrottle() bool { return time.Since(b.until) < stallAfter }
 
 type fetchState struct {
 	wantsPause, paused bool
 	leader, sender     int32 // at the latest batch; they differ if a follower has sent it
+	turn               turn
 }
 
 func newThrottler(topic string, logger *slog.Logger) *throttler {
@@ -64,6 +70,10 @@ func (t *throttler) OnBrokerRead(broker kgo.BrokerMetadata, key int16, _ int, _,
 	defer t.mu.Unlock()
 	b := t.brokers[broker.NodeID]
 	b.hasAnsweredFetch, b.hasAnsweredProduce = isFetch, isProduce
+	if isFetch {
+		t.serial++
+		b.response = t.serial
+	}
 	t.brokers[broker.NodeID] = b
 }
 
@@ -87,6 +97,9 @@ func (t *throttler) OnBrokerThrottle(broker kgo.BrokerMetadata, d time.Duration,
 		if b.noDataSince.IsZero() || now.Sub(b.until) >= stallAfter {
 			b.noDataSince = now
 		}
+		if until.Sub(b.noDataSince) >= stallAfter {
+			b.shuffleUntil = until.Add(shuffleFor)
+		}
 		b.until = until
 		time.AfterFunc(d, t.endThrottle)
 	}
@@ -108,6 +121,8 @@ func (t *throttler) OnFetchBatchRead(broker kgo.BrokerMetadata, _ string, id int
 	defer t.mu.Unlock()
 	p := t.partitions[id]
 	p.leader, p.sender = t.leaderOf(id), broker.NodeID
+	t.serial++
+	p.turn = turn{response: t.brokers[broker.NodeID].response, batch: t.serial}
 	t.partitions[id] = p
 	if b := t.brokers[broker.NodeID]; !b.noDataSince.IsZero() {
 		b.until, b.noDataSince = time.Now(), time.Time{}
@@ -188,7 +203,7 @@ func (t *throttler) explainStall(id int32) (isSlowed bool, _ error) {
 	defer t.mu.Unlock()
 	sender := t.senderOf(id)
 	b := t.brokers[sender]
-	isSlowed = time.Since(b.until) < stallAfter
+	isSlowed = b.hasRecentThrottle()
 	if isSlowed && !b.noDataSince.IsZero() && time.Since(b.noDataSince) >= stallAfter {
 		return true, fmt.Errorf("%w, and broker %d has sent no record for %v", errThrottled, sender, stallAfter)
 	}

@@ -5,6 +5,7 @@ package realkafka
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -55,6 +56,33 @@ func TestAQuotaOnlySlowsTheReading(t *testing.T) {
 	require.ElementsMatch(t, numbers(0, records), c.handled.numbers())
 	require.NotContains(t, c.log.String(), "commits of group")
 	require.Contains(t, c.log.String(), "a quota slows the consumer")
+}
+
+// A client has no fetch session after a throttle of its first fetch, so the broker does not rotate
+// the partitions. Each backlog fills more responses than the test waits for.
+func TestPartitionsTakeTurnsUnderAQuota(t *testing.T) {
+	needLong(t)
+	t.Parallel()
+	for partitions := 2; partitions <= 6; partitions++ {
+		t.Run(fmt.Sprint(partitions), func(t *testing.T) {
+			t.Parallel()
+			const perResponse = 9
+			o := createTopicOn(t, partitions, 1)
+			quota := o.withQuota(100_000)
+			o.produceLarge(o.records(0, 80*partitions, partitions))
+			c := o.start(pubsub.Group{}, nil, quota, kgo.DisableFetchSessions())
+			for responses := range partitions + 2 {
+				c.awaitHandled((responses + 1) * perResponse)
+			}
+			handled := make([]int, partitions)
+			for _, n := range c.handled.numbers() {
+				handled[n%partitions]++
+			}
+			t.Log("records of each partition:", handled)
+			require.GreaterOrEqual(t, slices.Min(handled), perResponse/2)
+			require.NoError(t, c.Err())
+		})
+	}
 }
 
 func TestAQuotaBelowOneBatchIsAProblem(t *testing.T) {
