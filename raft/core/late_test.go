@@ -96,3 +96,15 @@ func TestSlowDisksAreRecognizedWhileEntriesAreOnTheirWay(t *testing.T) {
 	require.NoError(t, s.TransferLeadership(s.now, "b"))
 	require.False(t, s.trickle(time.Second/2, "b", "c"))
 }
+
+func TestLateLeaderDoesNotBlameAFollowerThatHasAllEntries(t *testing.T) {
+	s := startLeader(t, testConfig)
+	_, err := s.Propose(s.now, make([]Entry, 1))
+	require.NoError(t, err)
+	for end := s.now + 6*time.Second; s.now < end; { // the leader saves nothing, and c is down
+		s.now = s.NextTick()
+		s.Tick(s.now)
+		s.Step(s.now, &Message{Kind: MsgAppendReply, From: "b", To: "a", Disk: diskOf("b"), Term: s.term, Index: s.LastIndex(), Round: s.leaderState.round})
+	}
+	require.Regexp(t, "too slow on a; these voters are silent.*: c$", s.StuckReason())
+}

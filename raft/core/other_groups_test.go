@@ -37,3 +37,11 @@ func TestBothSidesRecordAnotherGroupWithCommittedEntries(t *testing.T) {
 		})
 	}
 }
+
+func TestLeaderGroupIsZeroUnderALeaderThatDoesNotCheckIt(t *testing.T) {
+	s := startTestNode(t, testConfig, State{})
+	s.receive(Message{Kind: MsgHeartbeat, From: "b", Term: 4, Group: 7, Force: true})
+	require.EqualValues(t, 7, s.LeaderGroup())
+	s.receive(Message{Kind: MsgHeartbeat, From: "c", Term: 5, Group: 7})
+	require.Zero(t, s.LeaderGroup())
+}
