@@ -424,3 +424,13 @@ func TestDiskIsFullIfTheNextSegmentDoesNotFit(t *testing.T) {
 	require.True(t, l.writer.End() > config.SegmentSize/2)
 	assert.Equal(t, free, reported(), "there is a spare")
 }
+
+func TestSnapshotOfADeletedDirectoryCanBeReadAgain(t *testing.T) {
+	d, free := faultdisk.New(1), int64(1<<30)
+	l := openBusy(t, "/state", onDisk(d, &free))
+	d.RemoveAll("/state")
+	snapshot(t, l.Log, 5, "state")
+	for range 2 {
+		require.Equal(t, "state", content(t, l.Log))
+	}
+}
