@@ -192,3 +192,20 @@ func TestAKeyOfSiblingsDoesNotKeepTheStringThatItIsAPartOf(t *testing.T) {
 		require.Nil(t, kept.Value())
 	})
 }
+
+func TestASlowImportOutlastsAnOutageAfterItsFirstMinute(t *testing.T) {
+	onSimulatedCluster(t, func(w *sim.World, a *quorum.Store) {
+		t := w.T()
+		putValues(t, a, 100, 10)
+		var export bytes.Buffer
+		_, err := a.Export(t.Context(), &export)
+		require.NoError(t, err)
+		setLinksOfA(w, sim.Faults{Delay: sim.Constant(300 * time.Millisecond)})
+		began := time.Now()
+		time.AfterFunc(65*time.Second, func() { w.Partition([]string{"a"}, []string{"b", "c"}) })
+		time.AfterFunc(75*time.Second, w.Heal)
+		_, err = a.Import(t.Context(), &export)
+		require.NoError(t, err)
+		require.Greater(t, time.Since(began), 75*time.Second, "the job has not met the outage")
+	})
+}

@@ -245,3 +245,19 @@ func TestTheScrubberFindsDamageWithinADay(t *testing.T) {
 		require.EqualValues(w.T(), 300, c.nodes["c"].Stats().Healed)
 	})
 }
+
+func TestTheScrubberReadsAtMostOneMebibyteInAStep(t *testing.T) {
+	sim.Run(t, sim.Config{Limit: 72 * time.Hour}, func(w *sim.World) {
+		const size = 32 << 10
+		c := newWorld(w, quorum.Config{N: 1, RepairInterval: 24 * time.Hour, TombstoneLifetime: 1000 * time.Hour}, "a")
+		c.join("a")
+		for i := range 100 {
+			c.put("a", key(i), string(make([]byte, size)))
+		}
+		var most int64
+		for range 60 {
+			most = max(most, c.diskReads(func() { c.wait(time.Hour) }))
+		}
+		require.EqualValues(w.T(), 1<<20, most*size)
+	})
+}

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/quorum"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 func TestADamagedRecordIsFetchedAndNeverReadAsAbsent(t *testing.T) {
@@ -147,5 +148,42 @@ func TestAStalledDiskIsReported(t *testing.T) {
 		require.ErrorContains(t, c.nodes["a"].Status().Err, "has not returned for 3")
 		c.wait(3 * time.Second)
 		require.NoError(t, c.nodes["a"].Status().Err)
+	})
+}
+
+func TestADamagedRecordIsNotReplacedByAnOlderOneWhileItsWriteIsUnderWay(t *testing.T) {
+	simulate(t, quorum.Config{RepairInterval: time.Hour}, func(t *testing.T, c *world) {
+		c.join("client")
+		c.put("client", "k", "old")
+		c.wait(time.Second)
+		for _, name := range []string{"b", "c"} {
+			c.Link("client", name).Set(sim.Faults{Delay: sim.Constant(300 * time.Millisecond)})
+		}
+		written := make(chan error, 1)
+		go func() {
+			_, err := c.stores["client"].Put(t.Context(), "k", []byte("new"), quorum.Version{})
+			written <- err
+		}()
+		eventually(t, "a has the write", func() bool { return c.stored("a", "k") == "new" })
+		c.damage("k", "a")
+		for range 2 {
+			_, err := c.stores["a"].Get(t.Context(), "k", quorum.Read{R: 3})
+			require.ErrorIs(t, err, quorum.ErrCorrupt, "a has acknowledged the write, so it must not answer with the old value")
+			c.wait(50 * time.Millisecond)
+		}
+		require.NoError(t, <-written)
+		c.wait(5 * time.Second)
+		require.Equal(t, "new", c.get("a", "k", quorum.Read{R: 3}))
+	})
+}
+
+func TestASessionReadsItsOwnWriteFromTheOnlyGoodCopy(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		session := &quorum.Session{}
+		c.put("b", "k", "v", quorum.Write{Session: session})
+		c.wait(time.Second)
+		c.Link("b", "a").Set(sim.Faults{Delay: sim.Constant(50 * time.Millisecond)}) // the failures arrive first
+		c.damage("k", "b", "c")
+		require.Equal(t, "v", c.get("b", "k", quorum.Read{R: 1, Session: session}))
 	})
 }

@@ -271,3 +271,16 @@ func TestAChosenEpochSurvivesALostDisk(t *testing.T) {
 		require.Equal(t, epoch(1, "a", "b"), c.nodes["c"].Status().Epoch)
 	})
 }
+
+func TestCloseEndsAReconfigureAtOnce(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.isolate("a")
+		ended := make(chan error, 1)
+		go func() { ended <- c.nodes["a"].Reconfigure(t.Context(), epoch(1, "a", "b")) }()
+		c.wait(10 * time.Second)
+		began := time.Now()
+		require.NoError(t, c.nodes["a"].Close())
+		require.ErrorIs(t, <-ended, quorum.ErrClosed)
+		require.Less(t, time.Since(began), time.Millisecond)
+	})
+}

@@ -208,6 +208,7 @@ func TestAnOldBackupPutBackBringsNoValueBack(t *testing.T) {
 		c.wait(3 * time.Minute)
 		c.requireEqualOwners(3, abc...)
 		require.Equal(t, 29, backup.Len())
+		require.EqualValues(t, 1, c.nodes["c"].Stats().Discarded)
 	})
 }
 

@@ -239,3 +239,16 @@ func TestStatusHasTheReleaseAndTheLastContactOfEachPeer(t *testing.T) {
 		require.InDelta(t, 60.5, peers[1].LastContact.Seconds(), 0.5)
 	})
 }
+
+func TestAWriteThatIsRefusedForItsClockReportsTheWholeQuorum(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.stop("c", false)
+		c.skew = func(string) time.Duration { return time.Hour }
+		c.restart("c")
+		_, err := c.stores["c"].Put(t.Context(), "k", nil, quorum.Version{})
+		var short *quorum.QuorumError
+		require.ErrorAs(t, err, &short)
+		require.Equal(t, 2, short.Need)
+		require.Equal(t, 3, short.Nodes)
+	})
+}
