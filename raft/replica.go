@@ -39,6 +39,7 @@ type replica struct {
 	isLeader atomic.Bool // a copy of published.role, which can be read without the lock
 	queue    proposalQueue
 	overload timeouts.Meter
+	patient  patientCalls
 
 	log     logQueue
 	machine machine // used by the applier
@@ -61,8 +62,6 @@ type replica struct {
 	ledUntil time.Duration // the end of the last term in which this node was the leader; 0 if none
 	stuck    bool          // see warnIfStuck
 	lateTerm uint64        // the last term that this node has led, if it was late at the last tick of it; otherwise 0
-
-	judgedIndex uint64 // where the backlog of a late leader ended when its start was abandoned
 
 	founders []core.Disk // the disks that entry 1 registers, if this process has applied it
 

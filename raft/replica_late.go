@@ -55,9 +55,10 @@ func (r *replica) replaceLateLeader(now time.Duration) {
 		r.lateTerm = r.core.Term()
 	} else if r.core.Role() == core.Leader {
 		r.lateTerm = 0
-		r.judgedIndex = 0
 	}
-	failing := late && r.core.Transferee() == "" && !r.core.MembershipChanging() && r.callersHaveGivenUp()
+	r.patient.setLate(late)
+	mayHandOver := late && r.core.Transferee() == "" && !r.core.MembershipChanging() && !r.patient.needThisLeader()
+	failing := mayHandOver && r.callersHaveGivenUp()
 	if r.trials.observe(now, r.config.Election, failing) {
 		reason := r.core.StuckReason()
 		r.workers.Go(func() { r.handOverOnTrial(reason) })
@@ -68,19 +69,9 @@ func (r *replica) replaceLateLeader(now time.Duration) {
 const minJudgedBytes = 128 << 10
 
 // callersHaveGivenUp reports whether no caller waits for most bytes of the commands that are committed
-// next. Callers that retry hide this in a short backlog, so it is also true if they have abandoned the
-// start of the backlog, and then all that was behind it. The caller holds mu.
+// next. It judges each start of the backlog from minJudgedBytes to maxAppendBytes, because callers that
+// have given up put new commands at its end. The caller holds mu.
 func (r *replica) callersHaveGivenUp() bool {
-	if !r.isMostlyAbandoned(minJudgedBytes) || r.judgedIndex <= r.core.CommitIndex() {
-		r.judgedIndex = r.core.LastIndex()
-	} else if r.isAbandonedUpTo(r.judgedIndex) {
-		return true
-	}
-	return r.isMostlyAbandoned(maxAppendBytes)
-}
-
-// isMostlyAbandoned judges the first bytes of the backlog. The caller holds mu.
-func (r *replica) isMostlyAbandoned(bytes int) bool {
 	total, abandoned := 0, 0
 	for index, isAbandoned := range r.waiters.Proposed(r.core.Term(), r.core.CommitIndex()) {
 		size := sizeOfEntries(r.core, index-1, index)
@@ -88,21 +79,11 @@ func (r *replica) isMostlyAbandoned(bytes int) bool {
 		if isAbandoned {
 			abandoned += size
 		}
-		if total >= bytes {
+		if total >= maxAppendBytes || total >= minJudgedBytes && abandoned > total/2 {
 			break
 		}
 	}
 	return abandoned > total/2
-}
-
-// isAbandonedUpTo reports whether no caller waits for the backlog up to an index. The caller holds mu.
-func (r *replica) isAbandonedUpTo(last uint64) bool {
-	for index, isAbandoned := range r.waiters.Proposed(r.core.Term(), r.core.CommitIndex()) {
-		if index > last || !isAbandoned {
-			return index > last
-		}
-	}
-	return true
 }
 
 // handOverOnTrial gives the leadership to a voter whose storage and state machine keep up.

@@ -14,6 +14,17 @@ import (
 	"github.com/parley-go/parley/raft/internal/waiters"
 )
 
+// proposeOwn is proposeLocally for a caller on this node.
+func (r *replica) proposeOwn(ctx context.Context, p peer.Proposal) ([]byte, error) {
+	if !isPatient(ctx, peer.LargeBodyTimeout(peer.RequestTimeout*r.config.Election)) {
+		return r.proposeLocally(ctx, p.Kind, p.Data)
+	}
+	beganLate := r.patient.begin(len(p.Data))
+	result, err := r.proposeLocally(ctx, p.Kind, p.Data)
+	r.patient.end(ctx, len(p.Data), beganLate, err)
+	return result, err
+}
+
 // proposeLocally proposes an entry on this node, which should be the leader.
 func (r *replica) proposeLocally(ctx context.Context, kind EntryKind, data []byte) ([]byte, error) {
 	if err := r.config.checkEntry(kind, data); err != nil {

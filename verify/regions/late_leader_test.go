@@ -133,6 +133,44 @@ func TestGuardABulkLoadKeepsItsLeaderBesideALargeAbandonedCommand(t *testing.T) 
 	})
 }
 
+// The backlog begins with commands that timed out once. A round of the load takes longer than the
+// timeout of a forwarded command, so it would fail under another leader.
+func TestGuardABulkLoadKeepsItsLeaderAfterAnAbandonedBurst(t *testing.T) {
+	onCell(t, link{20 * ms, 1}, 100_000, func(c *cell) {
+		leader := c.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
+		term := leader.Status().Term
+		for range 20 {
+			c.running.Go(func() { _ = within(5*time.Second, propose(leader, c.size)) })
+			pause(ms) // one message with all of them would take so long that the leader counts as stuck
+		}
+		pause(6 * time.Second)
+		for range 20 {
+			c.watch(10*ms, func() {
+				if err := propose(leader, c.size)(c.ctx); err != nil {
+					c.fault("failed", err.Error())
+				}
+			})
+			pause(50 * ms)
+		}
+		pause(40 * time.Second)
+		require.Equal(c.t, term, leader.Status().Term)
+	})
+}
+
+// Like handlers of HTTP, the callers have no deadline, and are cancelled when their clients hang up.
+func TestLateLeaderIsReplacedIfItsOwnCallersKeepCancelling(t *testing.T) {
+	onNarrowLeader(t, func(t *testing.T, _ *network, nodes []*raft.Node) {
+		var calls sync.WaitGroup
+		defer calls.Wait()
+		for began := time.Now(); nodes[1].Status().Leader == "a"; pause(50 * ms) {
+			require.Less(t, time.Since(began), time.Minute)
+			ctx, cancel := context.WithCancel(t.Context())
+			time.AfterFunc(5*time.Second, cancel)
+			calls.Go(func() { _ = propose(nodes[0], 25_000)(ctx) })
+		}
+	})
+}
+
 // The burst fills the link for four seconds. Later commands must not take the link from it.
 func TestGuardABurstOfSmallCommandsKeepsItsShareOfTheLink(t *testing.T) {
 	onNetwork(t, link{10 * ms, 5}, func(t *testing.T, w *network) {
