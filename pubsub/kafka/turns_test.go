@@ -51,7 +51,7 @@ func TestPartitionsTakeTurnsUnderAQuota(t *testing.T) {
 }
 
 // The batch of partition 0 is too large for the quota, and partition 1 gets a record every 5 s.
-func TestAPartitionThatAQuotaStarvesIsReportedAndStopsNoOther(t *testing.T) {
+func TestAPartitionThatAQuotaStarvesIsReportedAndOthersGoOn(t *testing.T) {
 	inCluster(t, 2, func(t *testing.T, c *cluster) {
 		var isRaised atomic.Bool
 		isTooLarge := func(p kmsg.FetchResponseTopicPartition) bool { return p.Partition == 0 && len(p.RecordBatches) > 0 }
