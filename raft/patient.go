@@ -10,8 +10,9 @@ import (
 // command. Under another leader they could fail, so they prevent a trial. It is safe for concurrent use.
 type patientCalls struct {
 	late    atomic.Bool  // of the leader
+	gaveUp  atomic.Bool  // since the last result
 	waiting atomic.Int64 // bytes
-	givenUp atomic.Int64 // bytes since the last result, of commands that began while the leader was late
+	givenUp atomic.Int64 // bytes since the last result, of commands that began after a caller gave up
 }
 
 // isPatient reports whether ctx lets a call wait for more than d.
@@ -23,23 +24,27 @@ func isPatient(ctx context.Context, d time.Duration) bool {
 func (p *patientCalls) setLate(late bool) {
 	p.late.Store(late)
 	if !late {
+		p.gaveUp.Store(false)
 		p.givenUp.Store(0)
 	}
 }
 
 // begin counts a command. Pass its result to end.
-func (p *patientCalls) begin(bytes int) (beganLate bool) {
+func (p *patientCalls) begin(bytes int) (isRetry bool) {
 	p.waiting.Add(int64(bytes))
-	return p.late.Load()
+	return p.gaveUp.Load()
 }
 
-func (p *patientCalls) end(ctx context.Context, bytes int, beganLate bool, err error) {
+func (p *patientCalls) end(ctx context.Context, bytes int, isRetry bool, err error) {
 	p.waiting.Add(-int64(bytes))
 	switch {
 	case err == nil && p.late.Load():
+		p.gaveUp.Store(false)
 		p.givenUp.Store(0)
-	case beganLate && ctx.Err() != nil:
+	case isRetry && ctx.Err() != nil:
 		p.givenUp.Add(int64(bytes))
+	case ctx.Err() != nil && p.late.Load():
+		p.gaveUp.Store(true)
 	}
 }
 

@@ -19,9 +19,9 @@ func (r *replica) proposeOwn(ctx context.Context, p peer.Proposal) ([]byte, erro
 	if !isPatient(ctx, peer.LargeBodyTimeout(peer.RequestTimeout*r.config.Election)) {
 		return r.proposeLocally(ctx, p.Kind, p.Data)
 	}
-	beganLate := r.patient.begin(len(p.Data))
+	isRetry := r.patient.begin(len(p.Data))
 	result, err := r.proposeLocally(ctx, p.Kind, p.Data)
-	r.patient.end(ctx, len(p.Data), beganLate, err)
+	r.patient.end(ctx, len(p.Data), isRetry, err)
 	return result, err
 }
 

@@ -157,6 +157,29 @@ func TestGuardABulkLoadKeepsItsLeaderAfterAnAbandonedBurst(t *testing.T) {
 	})
 }
 
+func TestGuardABulkLoadThatIsRestartedKeepsItsLeader(t *testing.T) {
+	onNetwork(t, link{20 * ms, 1}, func(t *testing.T, w *network) {
+		leader := w.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
+		term := leader.Status().Term
+		for range 2 {
+			job, cancel := context.WithCancel(t.Context())
+			var callers sync.WaitGroup
+			for range 20 {
+				callers.Go(func() {
+					for propose(leader, 100_000)(job) == nil {
+						pause(10 * ms)
+					}
+				})
+				pause(50 * ms)
+			}
+			pause(30 * time.Second)
+			cancel()
+			callers.Wait()
+		}
+		require.Equal(t, term, leader.Status().Term)
+	})
+}
+
 // Like handlers of HTTP, the callers have no deadline, and are cancelled when their clients hang up.
 func TestLateLeaderIsReplacedIfItsOwnCallersKeepCancelling(t *testing.T) {
 	onNarrowLeader(t, func(t *testing.T, _ *network, nodes []*raft.Node) {
