@@ -48,7 +48,8 @@ func (r *replica) abandonBacklog() {
 }
 
 // replaceLateLeader hands over on trial if this leader is late and its callers give up. A bulk load
-// whose callers wait keeps its leader, because it might fail under another one. The caller holds mu.
+// keeps its leader, because it might fail under another one. So does a cancelled one, which may be
+// restarted. The caller holds mu.
 func (r *replica) replaceLateLeader(now time.Duration) {
 	late := r.isLateLeader()
 	if late {
@@ -56,8 +57,8 @@ func (r *replica) replaceLateLeader(now time.Duration) {
 	} else if r.core.Role() == core.Leader {
 		r.lateTerm = 0
 	}
-	r.patient.setLate(late)
-	mayHandOver := late && r.core.Transferee() == "" && !r.core.MembershipChanging() && !r.patient.needThisLeader()
+	r.bulkLoad = late && (r.bulkLoad || r.patientBytes.Load() > minJudgedBytes)
+	mayHandOver := late && r.core.Transferee() == "" && !r.core.MembershipChanging() && !r.bulkLoad
 	failing := mayHandOver && r.callersHaveGivenUp()
 	if r.trials.observe(now, r.config.Election, failing) {
 		reason := r.core.StuckReason()

@@ -16,13 +16,12 @@ import (
 
 // proposeOwn is proposeLocally for a caller on this node.
 func (r *replica) proposeOwn(ctx context.Context, p peer.Proposal) ([]byte, error) {
-	if !isPatient(ctx, peer.LargeBodyTimeout(peer.RequestTimeout*r.config.Election)) {
-		return r.proposeLocally(ctx, p.Kind, p.Data)
+	forwardTimeout := peer.LargeBodyTimeout(peer.RequestTimeout * r.config.Election)
+	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > forwardTimeout {
+		r.patientBytes.Add(int64(len(p.Data)))
+		defer r.patientBytes.Add(-int64(len(p.Data)))
 	}
-	isRetry := r.patient.begin(len(p.Data))
-	result, err := r.proposeLocally(ctx, p.Kind, p.Data)
-	r.patient.end(ctx, len(p.Data), isRetry, err)
-	return result, err
+	return r.proposeLocally(ctx, p.Kind, p.Data)
 }
 
 // proposeLocally proposes an entry on this node, which should be the leader.

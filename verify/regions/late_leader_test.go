@@ -175,22 +175,9 @@ func TestGuardABulkLoadThatIsRestartedKeepsItsLeader(t *testing.T) {
 			pause(30 * time.Second)
 			cancel()
 			callers.Wait()
+			pause(6 * time.Second)
 		}
 		require.Equal(t, term, leader.Status().Term)
-	})
-}
-
-// Like handlers of HTTP, the callers have no deadline, and are cancelled when their clients hang up.
-func TestLateLeaderIsReplacedIfItsOwnCallersKeepCancelling(t *testing.T) {
-	onNarrowLeader(t, func(t *testing.T, _ *network, nodes []*raft.Node) {
-		var calls sync.WaitGroup
-		defer calls.Wait()
-		for began := time.Now(); nodes[1].Status().Leader == "a"; pause(50 * ms) {
-			require.Less(t, time.Since(began), time.Minute)
-			ctx, cancel := context.WithCancel(t.Context())
-			time.AfterFunc(5*time.Second, cancel)
-			calls.Go(func() { _ = propose(nodes[0], 25_000)(ctx) })
-		}
 	})
 }
 
