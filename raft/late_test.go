@@ -43,7 +43,8 @@ func TestEntryThatIsTooLargeForThePathIsReported(t *testing.T) {
 		require.Contains(t, nodes[0].Status().BehindReason, "have not reached b, c")
 		require.Zero(t, must(nodes[1].Health(t.Context())).FailureTolerance)
 
-		time.Sleep(7 * time.Second) // the caller has given up, so another leader replaces the entry
+		require.NoError(t, nodes[0].TransferLeadership(t.Context(), "b")) // which replaces the entry
+		time.Sleep(time.Second)
 		require.Empty(t, nodes[0].Status().BehindReason)
 		_, err = nodes[0].Propose(t.Context(), []byte("small"))
 		require.NoError(t, err)

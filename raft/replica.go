@@ -35,11 +35,10 @@ type replica struct {
 	// onStall gives the leadership to a voter whose report is suitable. It runs without mu.
 	onStall func(ctx context.Context, suitable func(peer.Report) bool) error
 
-	stopping     atomic.Bool // other leaders do not hand over to this node
-	isLeader     atomic.Bool // a copy of published.role, which can be read without the lock
-	queue        proposalQueue
-	overload     timeouts.Meter
-	patientBytes atomic.Int64 // of the commands of local callers that may wait longer than a forwarded command
+	stopping atomic.Bool // other leaders do not hand over to this node
+	isLeader atomic.Bool // a copy of published.role, which can be read without the lock
+	queue    proposalQueue
+	overload timeouts.Meter
 
 	log     logQueue
 	machine machine // used by the applier
@@ -62,7 +61,6 @@ type replica struct {
 	ledUntil time.Duration // the end of the last term in which this node was the leader; 0 if none
 	stuck    bool          // see warnIfStuck
 	lateTerm uint64        // the last term that this node has led, if it was late at the last tick of it; otherwise 0
-	bulkLoad bool          // patientBytes has exceeded minJudgedBytes since this leader became late
 
 	founders []core.Disk // the disks that entry 1 registers, if this process has applied it
 
@@ -82,7 +80,6 @@ type replica struct {
 	snapshots fetchState
 	retention retention
 	watchdog  watchdog
-	trials    trialSchedule
 	late      lateEntries
 	spaceCall *spaceCall // nil if none is running
 
@@ -273,7 +270,7 @@ func (r *replica) tick(out *outbox) {
 		r.checkProgress(now)
 		r.checkFiles(now)
 		r.warnIfStuck()
-		r.replaceLateLeader(now)
+		r.recordLateness()
 		r.sampleBackgroundWork(now)
 		r.repeatFailedWork(now)
 		r.saver.unpark(false)

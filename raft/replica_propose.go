@@ -14,16 +14,6 @@ import (
 	"github.com/parley-go/parley/raft/internal/waiters"
 )
 
-// proposeOwn is proposeLocally for a caller on this node.
-func (r *replica) proposeOwn(ctx context.Context, p peer.Proposal) ([]byte, error) {
-	forwardTimeout := peer.LargeBodyTimeout(peer.RequestTimeout * r.config.Election)
-	if deadline, ok := ctx.Deadline(); !ok || time.Until(deadline) > forwardTimeout {
-		r.patientBytes.Add(int64(len(p.Data)))
-		defer r.patientBytes.Add(-int64(len(p.Data)))
-	}
-	return r.proposeLocally(ctx, p.Kind, p.Data)
-}
-
 // proposeLocally proposes an entry on this node, which should be the leader.
 func (r *replica) proposeLocally(ctx context.Context, kind EntryKind, data []byte) ([]byte, error) {
 	if err := r.config.checkEntry(kind, data); err != nil {

@@ -123,7 +123,7 @@ func TestPBFTSaysWhyItReplacesASlowPrimary(t *testing.T) {
 	})
 }
 
-// Unlike pbft, raft does not hand over while commands succeed, even if each takes seconds. On the
+// Unlike pbft, raft does not hand over by itself, even if each command takes seconds. On the
 // narrowest of these links, a late heartbeat can still cause an election.
 func TestDrawnSlowLeaderServesCallersThatWait(t *testing.T) {
 	for _, seed := range sparseSeeds(t) {
@@ -150,16 +150,29 @@ func TestDrawnSlowLeader(t *testing.T) {
 		s.callers *= 5 // so that a round outlasts the timeout of a forwarded command
 		s.run(t, seed, func(c *cell) {
 			g := c.raftGroup(raft.Config{StateMachine: fixedResult{}})
-			deadline := time.Now().Add(beforeSlowing + time.Minute)
-			c.watch(time.Second, func() {
-				if time.Now().After(deadline) && g.nodes[1].Status().Leader == "a" {
-					c.fault("slow", "the leadership has not moved within a minute")
-				}
+			c.running.Go(func() {
+				pause(beforeSlowing + 30*time.Second)
+				moveLateLeader(c, g.nodes[0])
 			})
 			s.checkRecovery(c, "a", propose(g.nodes[1], s.size))
 			status := g.nodes[1].Status()
 			c.t.Logf("the leader is %q, and BehindReason is %q", status.Leader, status.BehindReason)
 		})
+	}
+}
+
+// moveLateLeader follows the runbook, unless an election has already replaced the leader.
+func moveLateLeader(c *cell, leader *raft.Node) {
+	status := leader.Status()
+	if status.Role != raft.Leader {
+		return
+	}
+	if !strings.Contains(status.BehindReason, "bandwidth") {
+		c.fault("silent", "BehindReason is "+status.BehindReason)
+	}
+	transfer := func(ctx context.Context) error { return leader.TransferLeadership(ctx, "b") }
+	if err := within(30*time.Second, transfer); err != nil {
+		c.fault("failed transfer", err.Error())
 	}
 }
 

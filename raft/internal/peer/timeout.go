@@ -25,11 +25,6 @@ func transferTimeout(ctx context.Context, usual time.Duration) time.Duration {
 	if ctx.Value(smallBodiesKey{}) != nil {
 		return usual
 	}
-	return LargeBodyTimeout(usual)
-}
-
-// LargeBodyTimeout returns the timeout of a forwarded command, if other requests have the usual one.
-func LargeBodyTimeout(usual time.Duration) time.Duration {
 	return max(usual, min(transferFactor*usual, maxTransferTimeout))
 }
 

@@ -1,7 +1,6 @@
 package waiters
 
 import (
-	"iter"
 	"slices"
 	"sync"
 
@@ -104,23 +103,6 @@ func (t *Table) FailUncommitted(commit uint64, err error) {
 		}
 		clear(list.waiters[kept:])
 		list.waiters = list.waiters[:kept]
-	}
-}
-
-// Proposed iterates over the indexes of the commands of a term that come after an index. It also
-// yields whether the caller has given up.
-func (t *Table) Proposed(term, after uint64) iter.Seq2[uint64, bool] {
-	return func(yield func(index uint64, isAbandoned bool) bool) {
-		for _, list := range t.byTerm {
-			if list.term != term {
-				continue
-			}
-			for _, w := range list.waiters[list.head:] {
-				if w.Index > after && !yield(w.Index, w.state.Load() == abandoned) {
-					return
-				}
-			}
-		}
 	}
 }
 
