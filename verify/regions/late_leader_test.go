@@ -94,7 +94,7 @@ func TestLateLeaderHandsOverToTheSlowerFollower(t *testing.T) {
 	})
 }
 
-// Small commands fail beside the bulk load, but they are few bytes.
+// Small commands fail beside the bulk load.
 func TestGuardABulkLoadWhoseCallersWaitKeepsItsLeader(t *testing.T) {
 	onNetwork(t, link{10 * ms, 1}, func(t *testing.T, w *network) {
 		leader := w.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
@@ -113,7 +113,7 @@ func TestGuardABulkLoadWhoseCallersWaitKeepsItsLeader(t *testing.T) {
 	})
 }
 
-// The abandoned command is at the start of the backlog for seconds, but most bytes are awaited.
+// The abandoned command is at the start of the backlog for seconds.
 func TestGuardABulkLoadKeepsItsLeaderBesideALargeAbandonedCommand(t *testing.T) {
 	onCell(t, link{20 * ms, 1}, 100_000, func(c *cell) {
 		leader := c.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
