@@ -61,6 +61,9 @@ func BenchmarkDenied(b *testing.B) {
 // catch up if the operating system interrupts the goroutines. go.uber.org/ratelimit and failsafe-go
 // have no burst: on a busy machine, such interruptions are a part of their error. go-limiter has
 // fixed windows of a tenth of a second.
+//
+// x/time/rate reads the clock before it takes its lock. A goroutine that has waited in between can set
+// the time of the limiter back, so that tokens are added twice. How often that happens varies widely.
 func BenchmarkAccuracy(b *testing.B) {
 	duration := 200 * time.Millisecond
 	if testing.Short() {
