@@ -39,6 +39,10 @@ func (c *Core) BeginInstall(now time.Duration, info SnapshotInfo) bool {
 		c.OfferedSnapshot = SnapshotInfo{}
 		return false
 	}
+	if c.mustSaveTermBefore(info) {
+		c.OfferedSnapshot = SnapshotInfo{} // the leader offers it again
+		return false
+	}
 	if c.role != Follower {
 		c.becomeFollower(c.term, "") // with the snapshot, this node is a better candidate
 	}
@@ -68,6 +72,7 @@ func (c *Core) SnapshotInstalled(now time.Duration, info SnapshotInfo) {
 	}
 	c.commitIndex = info.Index
 	c.installedIndex = info.Index
+	c.stateMayBeACopy = true
 	c.leaderMatchIndex = max(c.leaderMatchIndex, info.Index)
 	c.updatePeers()
 	c.sendAppendReply()

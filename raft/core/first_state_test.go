@@ -1,0 +1,73 @@
+package core
+
+import (
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+// firstStateOfA is the snapshot of a group that was restored with the only voter a.
+var firstStateOfA = SnapshotInfo{Index: restoredIndex + 20, Term: 3, Membership: Membership{Voters: abc[:1]}}
+
+var offerOfFirstState = Message{Kind: MsgSnapshot, From: "b", Term: 5, Group: 77, Index: firstStateOfA.Index, LogTerm: firstStateOfA.Term}
+
+func (s *testNode) requireNoStart() {
+	s.t.Helper()
+	s.receive(Message{Kind: MsgTimeoutNow, From: "b", Term: s.term})
+	s.receive(Message{Kind: MsgConfirm, From: "b", Term: s.term, Force: true})
+	s.passElectionTimeout()
+	require.Equal(s.t, Follower, s.Role())
+	require.Empty(s.t, s.Leader())
+	require.Contains(s.t, s.NoLeaderReason(), "restore or recover this node again")
+}
+
+func TestCopyOfTheFirstStateStartsNoGroup(t *testing.T) {
+	s := startTestNode(t, testConfig, State{})
+	s.receive(offerOfFirstState)
+	require.True(t, s.BeginInstall(s.now, firstStateOfA))
+	s.SnapshotInstalled(s.now, firstStateOfA)
+	s.requireNoStart()
+
+	s = startTestNode(t, testConfig, State{Hard: s.disk.hard, Snapshot: firstStateOfA})
+	s.requireNoStart()
+
+	s.receive(Message{Kind: MsgAppend, From: "c", Term: 5, Group: 78, Index: 30, LogTerm: 5}) // the group of the backup
+	s.requireNoStart()
+
+	s.receive(offerOfFirstState)
+	require.Equal(t, "b", s.Leader())
+	require.Empty(t, s.NoLeaderReason())
+}
+
+// A log of v0.1.0 registers no disk either.
+func TestCopyOfALogWithoutRegistryStartsNoGroup(t *testing.T) {
+	data, _ := Membership{Voters: abc[:1]}.AppendBinary(nil)
+	s := startTestNode(t, testConfig, State{})
+	s.receive(Message{Kind: MsgAppend, From: "b", Term: 5, Entries: []Entry{{Index: 1, Term: 1, Kind: EntryMembership, Data: data}}})
+	s.requireNoStart()
+}
+
+func TestTermIsSavedBeforeACopyOfTheFirstState(t *testing.T) {
+	s := startTestNode(t, testConfig, State{})
+	s.holdDisk = true
+	s.receive(offerOfFirstState)
+	require.False(t, s.BeginInstall(s.now, firstStateOfA))
+	s.holdDisk = false
+	s.receive(offerOfFirstState)
+	require.True(t, s.BeginInstall(s.now, firstStateOfA))
+}
+
+func TestOnlyVoterStartsItsOwnGroup(t *testing.T) {
+	for name, hard := range map[string]HardState{
+		"restored":                      {},
+		"recovered":                     {Term: 3},
+		"crashed in its first election": {Term: 4, Vote: "a", VoteDisk: diskOf("a")},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := startTestNode(t, testConfig, State{Hard: hard, Snapshot: firstStateOfA})
+			s.receive(Message{Kind: MsgHeartbeat, From: "c", Term: 9, Group: 78}) // the old group still runs
+			s.passElectionTimeout()
+			require.Equal(t, Leader, s.Role())
+		})
+	}
+}
