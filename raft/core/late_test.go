@@ -55,6 +55,19 @@ func TestLateLeaderHandsOverWithoutItsBacklog(t *testing.T) {
 	require.GreaterOrEqual(t, s.NextTick(), s.now+4*time.Second, "the others campaign first")
 }
 
+func TestTransferWaitsForABacklogOfAnyLength(t *testing.T) {
+	for backlog := time.Second / 2; backlog < 5*time.Second; backlog += time.Second / 2 {
+		s := startLeaderWithBacklog(t)
+		require.NoError(t, s.TransferLeadership(s.now, "b"))
+		s.trickle(backlog, "b", "c")
+		require.Equal(t, "b", s.Transferee(), "after %v", backlog)
+
+		s.receive(Message{Kind: MsgAppendReply, From: "c", Term: s.term, Index: s.LastIndex()})
+		s.trickle(s.config.Election+s.config.Heartbeat, "b")
+		require.Empty(t, s.Transferee(), "an election timeout after the last commit")
+	}
+}
+
 func TestLateLeaderSendsItsBacklogIfItsVoteIsNeeded(t *testing.T) {
 	s := startLeaderWithBacklog(t)
 	s.trickle(6*time.Second, "b")
