@@ -24,11 +24,22 @@ step_mutants() {
 	SIM_SEEDS=200 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestCorrectServicesPass$' -mutants
 }
 
+# draw_first_seed prints SIM_SEED, or else a new seed, so that each search covers other schedules.
+# The seeds up to 20,000 are left to the tests that decide about a commit.
+draw_first_seed() { echo "${SIM_SEED:-$((20001 + RANDOM * 30000 + RANDOM))}"; }
+
 # The simulations, with many seeds.
 step_seeds() {
-	SIM_SEEDS=10000 with_more_memory go test -count=1 -timeout 1h ./raft/core -run Simulation
+	local first
+	first=$(draw_first_seed)
+	echo "The first seed is $first. To repeat this search, run: SIM_SEED=$first .ci/run seeds"
+	SIM_SEED=$first search_seeds
+}
+
+search_seeds() {
+	SIM_SEEDS=200000 with_more_memory go test -count=1 -timeout 2h ./raft/core -run '^TestSimulation$'
 	SIM_SEEDS=${SIM_SEEDS:-500} go test -count=1 -timeout 5h ./...
-	SIM_SEED=501 SIM_SEEDS=1500 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestServiceKeepsTheRules$'
+	SIM_SEED=$((SIM_SEED + ${SIM_SEEDS:-500})) SIM_SEEDS=1500 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestServiceKeepsTheRules$'
 	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./service -run '^TestStockSurvivesFaults$'
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./regions -all
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./overload
