@@ -8,21 +8,21 @@ import (
 func isConfirmation(m *Message) bool { return m.Kind == MsgConfirm || m.Kind == MsgConfirmReply }
 
 // transmit gives a message to the network. On a congested node, only confirmations leave at once.
-func (n *simNode) transmit(m Message) {
-	if n.congested && !isConfirmation(&m) {
-		n.queued = append(n.queued, m)
+func (n *simNode) transmit(m *Message) {
+	if n.congested && !isConfirmation(m) {
+		n.queued = append(n.queued, *m)
 		return
 	}
-	n.w.loop.Send(n.id, n.w.byName(m.To).id, 100+SizeOf(m.Entries), &simItem{m: m})
+	n.w.loop.Send(n.id, n.w.byName(m.To).id, 100+SizeOf(m.Entries), simItem{m: n.w.copyMessage(m)})
 }
 
 // endCongestion sends the messages that have waited.
 func (n *simNode) endCongestion() {
 	n.congested = false
-	for _, m := range n.queued {
-		n.transmit(m)
+	for i := range n.queued {
+		n.transmit(&n.queued[i])
 	}
-	n.queued = nil
+	n.queued = n.queued[:0]
 }
 
 // receiveConfirmation ignores the message on a node of an older release.
