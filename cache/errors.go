@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/parley-go/parley/internal/callerror"
+	"github.com/parley-go/parley/internal/calloutcome"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -24,7 +25,7 @@ var (
 	ErrClosed = errors.New("cache: closed")
 	// ErrBusy means that MaxLoads loads are running on the node that would have to load the key. The
 	// error has a method Rejected, so it opens no breaker.
-	ErrBusy = errors.New("cache: busy")
+	ErrBusy = calloutcome.New("cache: busy")
 )
 
 const maxKey = 4096

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/parley-go/parley/internal/binaryvalue"
+	"github.com/parley-go/parley/internal/calloutcome"
 	"github.com/parley-go/parley/vclock"
 )
 
@@ -35,7 +36,7 @@ var (
 	ErrUnsupported = binaryvalue.ErrUnsupported
 	// ErrRights reports that a replica has tried to take or give more of a
 	// BoundedCounter than it has the right to.
-	ErrRights = errors.New("crdt: not enough rights")
+	ErrRights = calloutcome.New("crdt: not enough rights")
 )
 
 func corrupt(format string, args ...any) error {

@@ -209,7 +209,7 @@ func checkHistory(t *testing.T, attempts []proposal, applied []string) {
 			t.Errorf("%q was acknowledged, but not applied", a.command)
 		case a.err == nil && binary.BigEndian.Uint64(a.result) != uint64(place[a.command]):
 			t.Errorf("%q was applied as number %d, but its result is %x", a.command, place[a.command], a.result)
-		case errors.Is(a.err, raft.ErrDropped) && n != 0:
+		case errors.Is(a.err, raft.ErrDropped) && n != 0, errors.Is(a.err, raft.ErrSessionExpired) && !errors.Is(a.err, raft.ErrUncertain) && n != 0:
 			t.Errorf("%q was applied after %v", a.command, a.err)
 		case errors.Is(a.err, raft.ErrDropped) == errors.Is(a.err, raft.ErrUncertain) && a.err != nil && !errors.Is(a.err, raft.ErrSessionExpired):
 			t.Errorf("%q: the error must match one of ErrDropped and ErrUncertain: %v", a.command, a.err)
@@ -218,8 +218,10 @@ func checkHistory(t *testing.T, attempts []proposal, applied []string) {
 }
 
 // TestOutcomesUnderFaults proposes commands on all nodes, with faults of the network and
-// the nodes. At the end, all results of Propose must be true.
+// the nodes. At the end, all results of Propose must be true, also if a context has ended with the
+// outcome of another command.
 func TestOutcomesUnderFaults(t *testing.T) {
+	causes := []error{nil, raft.ErrDropped, raft.ErrUncertain, raft.ErrResultDropped, raft.ErrSessionExpired}
 	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
 		config := sim.Config{Seed: seed, Faults: sim.Faults{Drop: 0.02, Duplicate: 0.02, Reorder: 0.02}}
 		group := raft.Config{Voters: abc, SnapshotEntries: 40, KeepEntries: 10}
@@ -245,7 +247,8 @@ func TestOutcomesUnderFaults(t *testing.T) {
 						case <-time.After(time.Duration(rnd.Int64N(int64(200 * time.Millisecond)))):
 						}
 						n := s.node(name)
-						ctx, cancel := context.WithTimeout(context.Background(), time.Duration(rnd.Int64N(int64(5*time.Second))))
+						limit := time.Duration(rnd.Int64N(int64(5 * time.Second)))
+						ctx, cancel := context.WithTimeoutCause(context.Background(), limit, causes[k%len(causes)])
 						a := proposal{command: fmt.Sprintf("%d-%d", i, k), session: i >= 3}
 						switch {
 						case !a.session:

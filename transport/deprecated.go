@@ -1,23 +1,5 @@
 package transport
 
-import (
-	"context"
-	"errors"
-	"fmt"
-)
-
-// ContextError returns an error that matches both the error and the cause of a context
-// that has ended.
-//
-// Deprecated: Use errors.Join(ctx.Err(), context.Cause(ctx)).
-func ContextError(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	if errors.Is(cause, err) {
-		return cause
-	}
-	return fmt.Errorf("%w: %w", err, cause)
-}
-
 // A Sharer is a Transport that may pass a body to a receiver without copying it.
 //
 // Deprecated: Use Send and Receive. All transports of this module copy every body.

@@ -1,22 +1,13 @@
 package transport_test
 
 import (
-	"context"
 	"fmt"
-	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/transport"
 )
-
-func TestContextErrorMatchesErrorAndCause(t *testing.T) {
-	ctx, cancel := context.WithCancelCause(t.Context())
-	cancel(io.EOF)
-	require.ErrorIs(t, transport.ContextError(ctx), context.Canceled)
-	require.ErrorIs(t, transport.ContextError(ctx), io.EOF)
-}
 
 func TestSharerDeliversACopy(t *testing.T) {
 	a, b := joinTwo()

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/parley-go/parley/crdt"
+	"github.com/parley-go/parley/internal/calloutcome"
 	"github.com/parley-go/parley/internal/validate"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport"
@@ -21,11 +22,11 @@ const (
 
 var (
 	// ErrInvalid reports an invalid field of Config or an invalid argument.
-	ErrInvalid = errors.New("replicate: invalid")
+	ErrInvalid = calloutcome.New("replicate: invalid")
 	// ErrNotFound reports that a value was never updated, or was deleted, as far as this node knows.
-	ErrNotFound = errors.New("replicate: not found")
+	ErrNotFound = calloutcome.New("replicate: not found")
 	// ErrTooLarge reports that a change would exceed Config.MaxValues or Config.MaxValueBytes.
-	ErrTooLarge = errors.New("replicate: too large")
+	ErrTooLarge = calloutcome.New("replicate: too large")
 	// ErrClosed reports that the Store was closed, or has stopped because its Storage failed. It
 	// comes with the error of the Storage then.
 	ErrClosed = errors.New("replicate: closed")

@@ -4,16 +4,10 @@ package contexterror
 
 import (
 	"context"
-	"errors"
-	"fmt"
+
+	"github.com/parley-go/parley/transport"
 )
 
-// Of returns an error that matches both ctx.Err() and context.Cause(ctx). ctx must
-// have ended.
-func Of(ctx context.Context) error {
-	err, cause := ctx.Err(), context.Cause(ctx)
-	if errors.Is(cause, err) {
-		return cause
-	}
-	return fmt.Errorf("%w: %w", err, cause)
-}
+// Of returns an error that matches ctx.Err(). It also matches context.Cause(ctx), unless that is
+// the outcome of another call. ctx must have ended.
+func Of(ctx context.Context) error { return transport.ContextError(ctx) }
