@@ -1,0 +1,82 @@
+package core
+
+import (
+	"slices"
+
+	"github.com/parley-go/parley/internal/draw"
+)
+
+// A simOrigin is the way in which a group begins.
+type simOrigin int
+
+const (
+	simEmptyDisks simOrigin = iota // the first members have Config.Voters
+	simRecovery                    // one voter has the snapshot of raft.Recover
+	simBackup                      // the first members have the snapshot of raft.Restore
+)
+
+const simBackupChecksum = 0xbac
+
+// firstState returns the state with which the group begins.
+func (p *simPlan) firstState(planned Membership) SnapshotInfo {
+	first := SnapshotInfo{Membership: planned}
+	if p.grows {
+		first.Membership = Membership{Voters: planned.Voters[:1]}
+	}
+	if p.origin != simEmptyDisks {
+		first.Index, first.Term = restoredIndex+100, 3
+	}
+	if p.origin == simRecovery {
+		first.Registry.Group = draw.Key(p.seed, "recovered group")
+	}
+	return first
+}
+
+// prepareFirstStart gives a node the settings and the saved state that the manual asks for.
+func (n *simNode) prepareFirstStart() {
+	first := n.w.first.Clone()
+	if !first.Membership.Contains(n.name) {
+		return
+	}
+	switch n.w.plan.origin {
+	case simEmptyDisks:
+		n.config.Voters, n.config.Learners = first.Membership.Voters, first.Membership.Learners
+	case simBackup:
+		n.disk().snap = first
+	case simRecovery:
+		if n.name == first.Membership.Voters[0] {
+			n.disk().snap, n.disk().hard.Term = first, first.Term
+		}
+	}
+}
+
+// grow asks for the planned members until the group has more than one voter, or has them all.
+func (w *simWorld) grow() {
+	committed := w.history.membership(w.history.entries.last())
+	if len(committed.Voters) > 1 || committed.Equal(w.planned) {
+		return
+	}
+	if l := w.leader(); l != nil {
+		w.retryReconfigure(l, w.planned, 1)
+	}
+	w.scheduleFault(w.plan.heartbeat, w.grow)
+}
+
+// startsOnceWithout reports whether the group starts exactly once although a node loses its disk.
+// Before the first commit, another voter must have the first state. Afterwards, the first voters
+// that have no entry must be too few to elect a first leader, unless there is only one first voter.
+func (w *simWorld) startsOnceWithout(lost *simNode) bool {
+	voters := w.first.Membership.Voters
+	if !w.history.hasCommitted() {
+		return slices.ContainsFunc(voters, func(name string) bool {
+			return name != lost.name && w.byName(name).disk().snap.Index == w.first.Index
+		})
+	}
+	empty := 0
+	for _, name := range voters {
+		if d := w.byName(name).disk(); name == lost.name || max(d.last(), d.snap.Index) <= w.first.Index {
+			empty++
+		}
+	}
+	return len(voters) == 1 || empty <= len(voters)-len(voters)/2
+}
