@@ -10,17 +10,17 @@ import (
 // lateReportWait is the number of election timeouts for which a late leader waits for a successor's report.
 const lateReportWait = 30
 
-// isLateLeader reports whether this node leads, and commits far too late or not at all. The caller
+// isLateOrStuckLeader reports whether this node leads, and commits far too late or not at all. The caller
 // holds mu.
-func (r *replica) isLateLeader() bool {
+func (r *replica) isLateOrStuckLeader() bool {
 	return r.core.Role() == core.Leader && r.core.StuckReason() != ""
 }
 
-// isLateNow is like isLateLeader, for a caller that does not hold mu.
+// isLateNow is like isLateOrStuckLeader, for a caller that does not hold mu.
 func (r *replica) isLateNow() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.isLateLeader()
+	return r.isLateOrStuckLeader()
 }
 
 // successorTimeout returns the time that a successor has for its report. The request of a late leader
@@ -51,7 +51,7 @@ func (r *replica) abandonBacklog() {
 
 // recordLateness updates lateTerm. The caller holds mu.
 func (r *replica) recordLateness() {
-	if r.isLateLeader() {
+	if r.isLateOrStuckLeader() {
 		r.lateTerm = r.core.Term()
 	} else if r.core.Role() == core.Leader {
 		r.lateTerm = 0
