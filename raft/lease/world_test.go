@@ -17,7 +17,7 @@ import (
 	"github.com/parley-go/parley/transport/sim"
 )
 
-// testTTL is the TTL of all simulations.
+// testTTL is the TTL with which all simulations begin.
 const testTTL = 10 * time.Second
 
 var group = []string{"a", "b", "c"}
@@ -29,6 +29,7 @@ type world struct {
 	clock     func(now func() moment) func() moment                        // of processes outside of the group
 	wrap      func(node string, t transport.Transport) transport.Transport // for processes outside of the group
 	diskDelay time.Duration                                                // the longest
+	ttl       time.Duration                                                // of the nodes that start next
 
 	notReady sync.Map // the names of the nodes of the group whose Config.CheckReady fails
 
@@ -71,7 +72,7 @@ func simulate(t *testing.T, config sim.Config, f func(t *testing.T, w *world)) {
 
 func newWorld(s *sim.World) *world {
 	return &world{
-		World: s, clock: func(now func() moment) func() moment { return now },
+		World: s, ttl: testTTL, clock: func(now func() moment) func() moment { return now },
 		wrap:  func(_ string, t transport.Transport) transport.Transport { return t },
 		disks: map[string]*disk{}, stops: map[string]func(){}, leases: map[string]*Leases{},
 	}
@@ -100,7 +101,7 @@ func (w *world) start(t *sim.Transport) {
 		}
 		return nil
 	}
-	l, err := Start(host, Config{Storage: w.disks[name], Voters: group, TTL: testTTL, CheckReady: checkReady})
+	l, err := Start(host, Config{Storage: w.disks[name], Voters: group, TTL: w.ttl, CheckReady: checkReady})
 	require.NoError(w.T(), err)
 	w.leases[name], w.stops[name] = l, func() { _ = l.Close(); _ = host.Close() }
 }
