@@ -192,6 +192,28 @@ func TestNodeOfAnotherGroupIsNotAdded(t *testing.T) {
 	})
 }
 
+func TestAddVoterShowsAnotherGroupInTheStatusOfBothNodes(t *testing.T) {
+	simulate(t, noFaults, raft.Config{Voters: abc}, func(t *testing.T, s *simulatedGroup) {
+		s.start(abc...)
+		s.propose("of the group")
+		s.config.Voters = []string{"d"}
+		s.start("d")
+		ctx, cancel := timeout(s, time.Minute)
+		defer cancel()
+		require.NoError(t, s.nodes["d"].Ready(ctx))
+		for _, name := range abc {
+			require.ErrorIs(t, s.nodes[name].AddVoter(ctx, "d"), raft.ErrMembership)
+			s.pass(raft.DefaultElection)
+			require.Equal(t, []string{"d"}, s.nodes[name].Status().OtherGroupNodes)
+			require.Equal(t, []string{name}, s.nodes["d"].Status().OtherGroupNodes)
+
+			s.pass(4 * raft.DefaultElection)
+			require.Empty(t, s.nodes[name].Status().OtherGroupNodes)
+			require.Empty(t, s.nodes["d"].Status().OtherGroupNodes)
+		}
+	})
+}
+
 // The name of the node is not among the voters, because one of the names is misspelled.
 func TestFirstStartNeedsTheNameOfTheNode(t *testing.T) {
 	simulate(t, noFaults, raft.Config{}, func(t *testing.T, s *simulatedGroup) {
