@@ -1,6 +1,7 @@
 package pbft
 
 import (
+	"context"
 	"slices"
 	"strings"
 	"sync"
@@ -97,4 +98,65 @@ func TestRestartAtEveryWriteKeepsTheVotes(t *testing.T) {
 		}
 	}
 	t.Logf("%d points", len(disk.points))
+}
+
+// With the same nonce, a report from before the loss of the disk would count again.
+func TestEachStartProbesWithAnotherNonce(t *testing.T) {
+	nonces := map[core.Digest]bool{}
+	for range 2 {
+		config := loneConfig(t)
+		config.Transport = tap{Transport: config.Transport, send: func(_ string, m *core.Message) bool {
+			if m.Kind == core.Probe {
+				nonces[m.Digest] = true
+			}
+			return true
+		}}
+		n, err := Start(config)
+		require.NoError(t, err)
+		require.NoError(t, n.Close())
+	}
+	require.Len(t, nonces, 2)
+}
+
+func TestReadyNodeHasSavedItsDecisions(t *testing.T) {
+	simulate(t, setup{}, func(c *cluster) {
+		c.replaceDisk("d")
+		c.ready("d")
+		decided := c.nodes["d"].Status().Decided
+		c.crash(c.names...)
+		c.start("d")
+		c.Equal(decided, c.nodes["d"].Status().Decided)
+	})
+}
+
+// A waitingQuerier ends each query with the error of its context.
+type waitingQuerier struct {
+	text
+	began chan struct{}
+}
+
+func (q *waitingQuerier) Query(ctx context.Context, _ []byte) ([]byte, error) {
+	close(q.began)
+	<-ctx.Done()
+	return nil, ctx.Err()
+}
+
+// A liar could add its own signature to such a reply.
+func TestQueryThatCloseEndsGetsNoReply(t *testing.T) {
+	querier := &waitingQuerier{}
+	s := setup{configure: func(name string, config *Config) {
+		if name == "a" {
+			querier.began = make(chan struct{})
+			config.StateMachine = querier
+		}
+	}}
+	simulate(t, s, func(c *cluster) {
+		query := &request{session: 1, seq: 1, operations: []operation{{query: true}}}
+		query.sign(signerOf("bob"))
+		waiting, err := c.nodes["a"].addRequest(encode(query.code), nil)
+		c.NoError(err)
+		<-querier.began
+		c.NoError(c.nodes["a"].Close())
+		c.Nil(waiting.answer)
+	})
 }

@@ -63,6 +63,20 @@ func TestWrongMessagesAreRejected(t *testing.T) {
 	}
 }
 
+// Such a vote would spoil the certificate or the proposal that it joins.
+func TestVoteWithAWrongSignatureIsRejected(t *testing.T) {
+	for _, kind := range []Kind{Prepare, Commit, ViewChange} {
+		n := runningWorld(4).nodes[3]
+		vote := &Message{Signed: signed(1, Statement{Kind: kind, Number: 3, View: 1})}
+		forged := *vote
+		forged.Signature[0]++
+		n.step(&forged)
+		require.EqualValues(t, 1, n.rejected, "kind %d", kind)
+		n.step(vote)
+		require.Same(t, vote, n.latest[kind][1], "kind %d", kind)
+	}
+}
+
 func TestReportsMustBeFreshAndProved(t *testing.T) {
 	n := newWorld(4).nodes[0]
 	n.restart()
