@@ -1,10 +1,13 @@
 package core
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"os"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -249,10 +252,12 @@ func TestNewGroupStartsWhicheverReportsAreLate(t *testing.T) {
 }
 
 // Messages arrive in any order, twice or never. Nodes restart with other requests, half of them
-// after every save. There are f twins.
+// after every save. There are f twins. The seeds begin at SIM_SEED.
 func TestRestartAfterEverySaveSignsNothingElse(t *testing.T) {
+	first, err := strconv.ParseUint(cmp.Or(os.Getenv("SIM_SEED"), "0"), 10, 64)
+	require.NoError(t, err, "SIM_SEED")
 	require.Empty(t, search(t, 60, []int{4, 1000}, func(c []int) *world {
-		members, random := 4+c[0], rand.New(rand.NewPCG(uint64(c[1]), 0))
+		members, random := 4+c[0], rand.New(rand.NewPCG(first+uint64(c[1]), 0))
 		w := runningWorld(members, random.Perm(members)[:Faulty(members)]...)
 		records := make([]int, len(w.nodes))
 		for range 600 {
