@@ -7,6 +7,9 @@ import "slices"
 // If it has voted on batch M, a quorum had committed M-1, and each of them had saved decision
 // M-2. Any quorum of other members contains an honest one of those. So if H is the highest
 // decision that such a quorum reports, M is at most H+2.
+//
+// This needs at most f different faulty members, including the node, during the whole time in which
+// it collects reports. Members that lose their disks in turn could otherwise each report 0.
 
 // FirstVote returns the first batch with data on which the node may vote, or 0 if it is unknown.
 func (c *Core) FirstVote() uint64 { return c.firstVote }
