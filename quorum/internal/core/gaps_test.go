@@ -36,3 +36,27 @@ func TestAnOldDiskIsNoticedWithinAKnownGap(t *testing.T) {
 	n.hear("b", r)
 	require.False(t, n.MustDiscard("b", "key", 40))
 }
+
+func TestWhichUnknownDowntimeRevealsAnOldDisk(t *testing.T) {
+	for name, test := range map[string]struct {
+		newest, now int64 // at an earlier start from a backup
+		settled     int64
+		want        bool
+	}{
+		"the disk was restored before its end":     {newest: 10, now: 44, settled: 44, want: true},
+		"the disk was restored after it":           {newest: 29, now: 45},
+		"the restored disk had a record from it":   {newest: 30, now: 50, want: true},
+		"the disk was restored with a clock ahead": {newest: 10, now: 5000, want: true},
+		"the disk has settled since":               {newest: 10, now: 20, settled: 45},
+	} {
+		n := newTestNode(t, "a", stable("abc"))
+		n.env.Newest = test.newest
+		n.do(Started{Self: "a", Restored: true, Now: test.now})
+		n.env.Newest, n.marks.Settled = 40, test.settled
+		n.do(Started{Self: "a", Now: 100})
+		r := n.report(bothSides, purged50)
+		r.YourDowntimes = []Gap{{30, 45}}
+		n.hear("b", r)
+		require.Equal(t, test.want, n.MayBeLastCopy(40), name)
+	}
+}
