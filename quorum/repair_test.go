@@ -5,6 +5,7 @@ import (
 	"context"
 	"flag"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -314,4 +315,35 @@ func TestAFullDiskIsReportedAlthoughWritesSucceed(t *testing.T) {
 		require.NoError(t, c.nodes["a"].Status().Err)
 	})
 	require.Equal(t, 1, strings.Count(log.String(), `node=a err="disk is full"`), log.String())
+}
+
+// The marks of d pass a deletion while d does not own the key. Then d copies the old value.
+func TestATombstoneStaysUntilANewOwnerHasComparedItsKeys(t *testing.T) {
+	simulate(t, shortLifetime, func(t *testing.T, c *world) {
+		c.join("d")
+		c.reconfigure("a", 1, "a", "b", "c", "d")
+		placed, k := newRing(t, "a", "b", "c", "d"), key(0)
+		for i := 1; slices.Contains(placed.Owners(nil, k, 3), "d"); i++ {
+			k = key(i)
+		}
+		c.put("a", k, "v")
+		c.wait(time.Second)
+		c.failing.Store("b", "Put")
+		c.failing.Store("c", "Put")
+		_, err := c.stores["a"].Delete(t.Context(), k, quorum.Version{})
+		require.ErrorIs(t, err, quorum.ErrUncertain)
+		c.wait(10 * time.Second)
+
+		c.Partition([]string{"a"}, []string{"d"})
+		c.reconfigure("b", 2, "a", "b", "d")
+		c.failing.Store("d", "Put Delete")
+		c.failing.Delete("b")
+		require.Empty(t, c.get("a", k))
+		c.Heal()
+		c.wait(10 * time.Second)
+		c.failing.Clear()
+		c.wait(10 * time.Second)
+		require.Empty(t, c.get("a", k, quorum.Read{R: 3}))
+		require.Zero(t, c.nodes["a"].Stats().Tombstones)
+	})
 }
