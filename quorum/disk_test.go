@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"iter"
 	"maps"
+	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -27,8 +28,10 @@ type diskFaults struct {
 }
 
 // faultsOf returns the faults of the disk that a node has now.
-func (c *world) faultsOf(name string) *diskFaults {
-	faults, _ := c.faults.LoadOrStore(c.storages[name], &diskFaults{})
+func (c *world) faultsOf(name string) *diskFaults { return c.faultsOfDisk(c.storages[name]) }
+
+func (c *world) faultsOfDisk(disk *quorum.Memory) *diskFaults {
+	faults, _ := c.faults.LoadOrStore(disk, &diskFaults{})
 	return faults.(*diskFaults)
 }
 
@@ -37,6 +40,25 @@ func (c *world) damage(key string, names ...string) {
 	for _, name := range names {
 		c.faultsOf(name).damaged.Store(key, nil)
 	}
+}
+
+// damageAny makes a random record of a disk unreadable, unless the disk is empty.
+func (c *world) damageAny(disk *quorum.Memory, random *rand.Rand) {
+	var keys []string
+	for e := range disk.Scan() {
+		keys = append(keys, e.Key)
+	}
+	slices.Sort(keys)
+	if len(keys) > 0 {
+		c.faultsOfDisk(disk).damaged.Store(keys[random.IntN(len(keys))], nil)
+	}
+}
+
+func (d *diskFaults) hasDamage() bool {
+	for range d.damaged.Range {
+		return true
+	}
+	return false
 }
 
 func (d *diskFaults) check(key string) error {
