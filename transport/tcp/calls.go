@@ -10,6 +10,8 @@ import (
 // The number of a call has the index of its slot in the lower bits. The upper bits count
 // how often the slot was used, so that no number is used twice on a connection. A late
 // response therefore never reaches another call. The highest bit is smallResponseMark.
+//
+// A slot is free as soon as its caller gives up, although the request may be on its way or run.
 const (
 	slotBits = 20
 	slotMask = 1<<slotBits - 1

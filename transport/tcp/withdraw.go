@@ -22,8 +22,10 @@ func (s *stream) withdrawRequest(ctx context.Context, id uint64) {
 		}
 	case s.queue.withdraw(id):
 		return
-	case s == s.conn.large && s.queue.size() > 0:
-		s.conn.small.sendControl(cancel) // does not wait behind data, but may overtake the request
+	case s == s.conn.large:
+		// This copy waits for no large body in the queue or the socket. It may overtake the
+		// request; see earlyCancels.
+		s.conn.small.sendControl(cancel)
 	}
 	s.sendControl(cancel)
 }
@@ -35,8 +37,8 @@ func (c *conn) withdrawResponse(id uint64) {
 	}
 }
 
-// noteCall lets withdraw find the frame that was pushed last. Only a faulty peer has more than
-// largestMaxCalls calls, and it must not make the lists longer. The caller holds mu.
+// noteCall lets withdraw find the frame that was pushed last. It notes at most largestMaxCalls
+// frames, so that a faulty peer cannot make the lists longer. The caller holds mu.
 func (q *sendQueue) noteCall(id uint64) {
 	if q.calls < largestMaxCalls {
 		last := &q.buffers[len(q.buffers)-1]
