@@ -180,3 +180,20 @@ func TestSimulatedNodeUsesTheClockOfItsMachine(t *testing.T) {
 		require.ErrorContains(t, err, "certificate has expired")
 	})
 }
+
+func TestConnsNeedNotBeComparable(t *testing.T) {
+	type uncomparableConn struct {
+		net.Conn
+		_ []byte
+	}
+	synctest.Test(t, func(t *testing.T) {
+		var network pipeNetwork
+		config := network.attach("a", tcp.Config{})
+		config.Listener = wrappingListener{config.Listener, func(conn net.Conn) net.Conn { return uncomparableConn{Conn: conn} }}
+		config.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+			conn, err := network.dial(ctx, addr)
+			return uncomparableConn{Conn: conn}, err
+		}
+		require.NoError(t, call(t, newCluster(t, plain).join("a", config), "a"))
+	})
+}
