@@ -213,6 +213,7 @@ func TestBacklogDelaysNeitherMessagesNorOtherPeers(t *testing.T) {
 		start := time.Now()
 		require.NoError(t, node.Send("stalled", "heartbeat", nil))
 		<-heartbeats
+		// The peer has used up the share of a client, but the heartbeat has made it a member.
 		require.NoError(t, call(t, stalled, "node"))
 		require.Empty(t, burst(ctx, 24, other, "node", "page", nil)())
 		require.Equal(t, 5*time.Millisecond, time.Since(start), "the time of the handler")
