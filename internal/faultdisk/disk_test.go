@@ -113,6 +113,27 @@ func TestLieLosesWhatWasSynced(t *testing.T) {
 	require.Positive(t, lost)
 }
 
+func TestSyncDirKeepsOnlyTheNamesOfItsDirectory(t *testing.T) {
+	for dir, keeps := range map[string]bool{"d": true, "d/": true, ".": false, "d/below": false, "other": false} {
+		always := true
+		for seed := range uint64(20) {
+			_, there := after(t, seed, func(d *faultdisk.Disk, _ disk.File) { require.NoError(t, d.SyncDir(dir)) })
+			always = always && there
+		}
+		require.Equal(t, keeps, always, dir)
+	}
+}
+
+func TestFailedCreateLeavesNoFile(t *testing.T) {
+	d := faultdisk.New(1)
+	d.FailCreate(1)
+	_, err := d.Create("d/f")
+	require.ErrorIs(t, err, faultdisk.ErrCreate)
+	require.Empty(t, d.Files())
+	_, err = d.Create("d/f")
+	require.NoError(t, err)
+}
+
 func TestFullDisk(t *testing.T) {
 	d := faultdisk.New(1)
 	d.SetCapacity(1000)

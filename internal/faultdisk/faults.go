@@ -7,16 +7,18 @@ import (
 )
 
 type faults struct {
-	crashIn            int   // changes until the machine crashes; 0: it does not
-	syncsUntilFailure  int   // syncs until one fails; 0: none fails
-	writesUntilFailure int   // writes until one fails; 0: none fails
-	ignoreSyncs        bool  // Sync does nothing
-	capacity           int64 // in bytes; 0: no limit
-	full               bool  // no file can grow, whatever is removed
+	crashIn             int   // changes until the machine crashes; 0: it does not
+	syncsUntilFailure   int   // syncs until one fails; 0: none fails
+	writesUntilFailure  int   // writes until one fails; 0: none fails
+	createsUntilFailure int   // calls of Create until one fails; 0: none fails
+	ignoreSyncs         bool  // Sync does nothing
+	capacity            int64 // in bytes; 0: no limit
+	full                bool  // no file can grow, whatever is removed
 }
 
-func (f *faults) failsSync() bool  { return countDown(&f.syncsUntilFailure) }
-func (f *faults) failsWrite() bool { return countDown(&f.writesUntilFailure) }
+func (f *faults) failsSync() bool   { return countDown(&f.syncsUntilFailure) }
+func (f *faults) failsWrite() bool  { return countDown(&f.writesUntilFailure) }
+func (f *faults) failsCreate() bool { return countDown(&f.createsUntilFailure) }
 
 // countDown decreases a counter. It reports whether the counter has reached 0 by this.
 func countDown(in *int) bool {
@@ -47,6 +49,9 @@ func (d *Disk) FailSync(n int) { d.withLock(func() { d.fault.syncsUntilFailure =
 
 // FailWrite makes the n-th write from now fail, after some of its bytes.
 func (d *Disk) FailWrite(n int) { d.withLock(func() { d.fault.writesUntilFailure = n }) }
+
+// FailCreate makes the n-th creation of a file from now fail, as if the process had too many open files.
+func (d *Disk) FailCreate(n int) { d.withLock(func() { d.fault.createsUntilFailure = n }) }
 
 // IgnoreSyncs makes all syncs do nothing and return nil.
 func (d *Disk) IgnoreSyncs(ignore bool) { d.withLock(func() { d.fault.ignoreSyncs = ignore }) }
