@@ -29,7 +29,7 @@ func withLargeTopic(t *testing.T, config sim.Config, sizes []int, test func(*tes
 
 func TestRemoteReaderGetsEveryMessageOnceWhateverTheirSizes(t *testing.T) {
 	faults := sim.Faults{Drop: 0.1, Duplicate: 0.05, Reorder: 0.3, Delay: sim.Uniform(time.Millisecond, 50*time.Millisecond)}
-	for seed := range *seeds / 2 {
+	for _, seed := range seedRange(t, (*seeds+1)/2) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		var sizes []int
 		for range 12 { // runs of about 250 KiB

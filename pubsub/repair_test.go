@@ -98,7 +98,7 @@ func damageRandomly(d *faultdisk.Disk, random *rand.Rand) {
 }
 
 func TestRepairKeepsACopyAndReportsEveryLoss(t *testing.T) {
-	for seed := range 3 * *seeds {
+	for _, seed := range seedRange(t, 3**seeds) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) { damageAndRepair(t, seed) })
 		})
