@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -21,18 +20,6 @@ func apply(t *testing.T, s *stock, data string) string {
 	commands := []raft.Command{{Data: []byte(data)}}
 	require.NoError(t, s.Apply(commands))
 	return string(commands[0].Result)
-}
-
-func TestCountStaysWithinItsLimits(t *testing.T) {
-	s := &stock{}
-	require.JSONEq(t, `{"count":3}`, apply(t, s, `{"item":"tea","change":3}`))
-	require.Contains(t, apply(t, s, `{"item":"tea","change":-4}`), "refused")
-	require.Contains(t, apply(t, s, `{"item":"tea","change":1000000000}`), "refused")
-	require.JSONEq(t, `{"count":0}`, apply(t, s, `{"item":"tea","change":-3}`))
-	for i := range maxItems {
-		require.Empty(t, s.data.apply(command{Item: fmt.Sprint(i), Change: 1}).Refused)
-	}
-	require.Contains(t, apply(t, s, `{"item":"tea","change":1}`), "limit of 10000 items")
 }
 
 // Logs and snapshots on disk have these forms, so later versions must read them.

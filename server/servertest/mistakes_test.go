@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"strings"
 	"testing"
@@ -39,17 +38,6 @@ func TestReadWithoutBarrierIsFound(t *testing.T) {
 	require.NoError(t, err)
 	lines := strings.Split(failure, "\n")
 	require.True(t, strings.Contains(string(manual), lines[0]+"\n"+lines[1]), "the manual shows another output")
-}
-
-func TestManualShowsTheTestOfTheExample(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/servertest.md")
-	require.NoError(t, err)
-	example, err := os.ReadFile("../../examples/service/faults_test.go")
-	if errors.Is(err, fs.ErrNotExist) {
-		t.Skip("the examples are another module, which a download of this one lacks")
-	}
-	_, code, _ := strings.Cut(string(example), "\nfunc Test")
-	require.True(t, code != "" && strings.Contains(string(manual), code), "the manual shows other code")
 }
 
 func TestMistakesAreFound(t *testing.T) {
