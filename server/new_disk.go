@@ -16,6 +16,14 @@ const newDiskName = "NEW_DISK"
 
 // A newDiskMark is an empty file in the directory of the group "state". It says that the node may lack added
 // groups that it once had. The log cannot say that, because it is empty only until the node has joined.
+//
+// For Server.StartGroup, a disk counts as new, also after a restart, until one of these disproves it:
+//
+//   - The directory "state" has data, also from raft.Restore, and has no file NEW_DISK.
+//   - The disk has elected the first leader of the group "state", which has begun without a backup.
+//   - The node has reached all members before StartGroup. That lasts beyond the process only when each group
+//     that was started before has got its data, or is known to be new. It does not apply to a group
+//     that was closed while it waited for its data on the new disk.
 type newDiskMark struct {
 	files  disk.FS
 	dir    string

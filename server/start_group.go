@@ -45,7 +45,7 @@ const (
 // catches up with the group "state", of which it must be a member. Then it asks the other members, and all
 // servers that gossip shows. It helps to start the group unless one of them matches a row of this table.
 // Status.NoLeaderReason names those servers and the remedy. "More" means committed entries, and also a
-// backup if this node has nothing.
+// backup if this node has nothing. A "new" disk may have replaced one that had the group.
 //
 //	The other server  Its last answer       This node waits     Remedy
 //	runs              it has more           always              add this node to that group, without a backup
@@ -54,17 +54,6 @@ const (
 //	is down           more or a closed log  if it has nothing   start it, or remove it and restart this node
 //	is down           more or a closed log  if it has a backup  none: the wait ends 15 s after that answer
 //	is a down member  none                  if its disk is new  start it, or remove it from "state"
-//
-// A disk counts as new, also after a restart, until one of these disproves it:
-//
-//   - The directory "state" has data, also from raft.Restore, and has no file NEW_DISK.
-//   - The disk has elected the first leader of the group "state", which has begun without a backup.
-//   - The node has reached all members before this call. That lasts beyond the process only when each group
-//     that was started before has got its data, or is known to be new. It does not apply to a group
-//     that was closed while it waited for its data on the new disk.
-//
-// A server of release 6 that is no member of "state" counts only once it has answered, because gossip
-// does not show that it is a server.
 func (s *Server) StartGroup(config raft.Config) (*raft.Node, error) {
 	check := validate.New(ErrInvalid, "raft.Config")
 	check.Field(isGroupName(config.Group), "Group", fmt.Sprintf("%q", config.Group), fmt.Sprintf(groupNameRule, raft.MaxGroup))
