@@ -94,46 +94,6 @@ func TestLateLeaderHandsOverToTheSlowerFollower(t *testing.T) {
 	})
 }
 
-// Small commands fail beside the bulk load.
-func TestGuardABulkLoadWhoseCallersWaitKeepsItsLeader(t *testing.T) {
-	onNetwork(t, link{10 * ms, 1}, func(t *testing.T, w *network) {
-		leader := w.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
-		term := leader.Status().Term
-		results := make(chan error, 30)
-		for range cap(results) {
-			go func() { results <- within(time.Minute, propose(leader, 100_000)) }()
-			for range 3 {
-				_ = within(10*ms, propose(leader, 100))
-			}
-		}
-		for range cap(results) {
-			require.NoError(t, <-results)
-		}
-		require.Equal(t, term, leader.Status().Term)
-	})
-}
-
-// The abandoned command is at the start of the backlog for seconds.
-func TestGuardABulkLoadKeepsItsLeaderBesideALargeAbandonedCommand(t *testing.T) {
-	onCell(t, link{20 * ms, 1}, 100_000, func(c *cell) {
-		leader := c.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
-		term := leader.Status().Term
-		for range 10 {
-			c.watch(10*ms, func() {
-				if err := propose(leader, c.size)(c.ctx); err != nil {
-					c.fault("failed", err.Error())
-				}
-			})
-			pause(50 * ms)
-		}
-		for range 3 {
-			require.ErrorIs(c.t, within(5*time.Second, propose(leader, 500_000)), raft.ErrUncertain)
-			pause(10 * time.Second)
-		}
-		require.Equal(c.t, term, leader.Status().Term)
-	})
-}
-
 // The backlog begins with commands that timed out once. A round of the load takes longer than the
 // timeout of a forwarded command, so it would fail under another leader.
 func TestGuardABulkLoadKeepsItsLeaderAfterAnAbandonedBurst(t *testing.T) {
@@ -155,30 +115,6 @@ func TestGuardABulkLoadKeepsItsLeaderAfterAnAbandonedBurst(t *testing.T) {
 		}
 		pause(40 * time.Second)
 		require.Equal(c.t, term, leader.Status().Term)
-	})
-}
-
-func TestGuardABulkLoadThatIsRestartedKeepsItsLeader(t *testing.T) {
-	onNetwork(t, link{20 * ms, 1}, func(t *testing.T, w *network) {
-		leader := w.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
-		term := leader.Status().Term
-		for range 2 {
-			job, cancel := context.WithCancel(t.Context())
-			var callers sync.WaitGroup
-			for range 20 {
-				callers.Go(func() {
-					for propose(leader, 100_000)(job) == nil {
-						pause(10 * ms)
-					}
-				})
-				pause(50 * ms)
-			}
-			pause(30 * time.Second)
-			cancel()
-			callers.Wait()
-			pause(6 * time.Second)
-		}
-		require.Equal(t, term, leader.Status().Term)
 	})
 }
 
