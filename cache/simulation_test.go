@@ -32,6 +32,7 @@ type simulation struct {
 	nodes        [4]atomic.Pointer[cache.Cache]
 	keys         [2]struct{ version, invalidated atomic.Uint64 }
 	oldReads     atomic.Int64
+	actors       sync.WaitGroup
 }
 
 const errSourceDown = transport.Code("the source is down")
@@ -59,13 +60,17 @@ func (s *simulation) load(_ context.Context, key string) ([]byte, error) {
 	return value, nil
 }
 
-func (s *simulation) start(t *sim.Transport) {
+func (s *simulation) newNode(t *sim.Transport) *cache.Cache {
 	c, err := cache.Start(cache.Config{
 		Load: s.load, TTL: s.ttl(), StaleOnError: s.staleOnError, LoadTimeout: time.Second,
 		Transport: transport.Intercept(t, s.interceptors), Members: s.members,
 	})
 	assert.NoError(s.T(), err)
-	if old := s.nodes[slices.Index(s.names, t.Local())].Swap(c); old != nil {
+	return c
+}
+
+func (s *simulation) start(t *sim.Transport) {
+	if old := s.nodes[slices.Index(s.names, t.Local())].Swap(s.newNode(t)); old != nil {
 		old.Close()
 	}
 }
@@ -123,6 +128,17 @@ func (s *simulation) disturb(random *rand.Rand) {
 	}
 }
 
+// repeat starts an actor that runs for 15 s.
+func (s *simulation) repeat(name string, longestPause time.Duration, act func(*rand.Rand)) {
+	s.actors.Go(func() {
+		random := s.Rand(name)
+		for s.Elapsed() < 15*time.Second {
+			pause(random, longestPause)
+			act(random)
+		}
+	})
+}
+
 // simulate returns how many reads got a value from before a successful Invalidate.
 func simulate(t *testing.T, seed uint64, interceptors transport.Interceptors) int64 {
 	s := &simulation{interceptors: interceptors, names: []string{"a", "b", "c", "d"}}
@@ -138,26 +154,16 @@ func simulate(t *testing.T, seed uint64, interceptors transport.Interceptors) in
 		for _, name := range s.names {
 			s.start(w.Join(name))
 		}
-		var actors sync.WaitGroup
-		repeat := func(name string, longestPause time.Duration, act func(*rand.Rand)) {
-			actors.Go(func() {
-				random := w.Rand(name)
-				for w.Elapsed() < 15*time.Second {
-					pause(random, longestPause)
-					act(random)
-				}
-			})
-		}
 		for i := range 8 {
-			repeat(fmt.Sprint("reader", i), 150*time.Millisecond, func(r *rand.Rand) {
+			s.repeat(fmt.Sprint("reader", i), 150*time.Millisecond, func(r *rand.Rand) {
 				s.read(i%4, r.IntN(2), []time.Duration{time.Minute, 200 * time.Millisecond}[i/4])
 			})
 		}
 		for i := range 3 {
-			repeat(fmt.Sprint("writer", i), 3*time.Second, func(r *rand.Rand) { _ = s.write(i%2, r.IntN(2), r.IntN(8) == 0) })
+			s.repeat(fmt.Sprint("writer", i), 3*time.Second, func(r *rand.Rand) { _ = s.write(i%2, r.IntN(2), r.IntN(8) == 0) })
 		}
-		repeat("faults", 5*time.Second, s.disturb)
-		actors.Wait()
+		s.repeat("faults", 5*time.Second, s.disturb)
+		s.actors.Wait()
 		for s.write(0, 0, false) != nil { // the World's time limit fails the test if it never succeeds again
 			time.Sleep(time.Second)
 		}
