@@ -31,6 +31,32 @@ func TestTTLOfALoadHoldsOnAllNodes(t *testing.T) {
 	}
 }
 
+func TestCopyObeysTheShorterTTLOfItsNode(t *testing.T) {
+	for loadErr, ttl := range map[error]time.Duration{nil: 10 * time.Second, cache.ErrNotFound: 2 * time.Second} {
+		runCluster(t, cache.Config{TTL: time.Hour, NotFoundTTL: time.Hour}, func(t *testing.T, c *cluster) {
+			c.onLoad(func() error { return loadErr })
+			c.Crash("c")
+			node := must(cache.Start(cache.Config{
+				Load: c.load, TTL: 10 * time.Second, NotFoundTTL: 2 * time.Second,
+				Transport: c.Restart("c", nil), Members: []string{"a", "b", "c"},
+			}))
+			defer node.Close()
+			fetchesOf20Reads := func() uint64 {
+				before := node.Stats().Fetches
+				for range 20 {
+					require.ErrorIs(t, c.getError(node), loadErr)
+				}
+				return node.Stats().Fetches - before
+			}
+			fetchesOf20Reads()
+			c.pass(ttl / 2)
+			require.Zero(t, fetchesOf20Reads())
+			c.pass(ttl / 2)
+			require.EqualValues(t, 20, fetchesOf20Reads())
+		})
+	}
+}
+
 func TestValueWithoutLifetimeIsLoadedEachTime(t *testing.T) {
 	for _, ttl := range []time.Duration{-1 << 63, 0, 1} {
 		load := func(context.Context, string) ([]byte, time.Duration, error) { return []byte("v"), ttl, nil }
