@@ -3,6 +3,7 @@ package crdt_test
 import (
 	"fmt"
 	"math"
+	"slices"
 	"strings"
 	"testing"
 
@@ -254,6 +255,30 @@ func TestPruneAndCombineWithEveryFormOfName(t *testing.T) {
 
 		delta := nested.Update(0, func(c *crdt.GCounter) { c.Combine(isGone) })
 		require.Equal(t, `{"0":2}`, delta.String(), form)
+	}
+}
+
+// The names are those of package replicate. pod#1 is running, and pod#2 and pod#3 are gone.
+func TestCombineWithTheIDsOfValues(t *testing.T) {
+	seen := []string{"pod#1~AAAAAAA", "pod#2~AAAAAAA", "pod#3~AAAAAAA"}
+	for form, test := range map[string]struct {
+		isGone   func(string) bool
+		combined uint64
+	}{
+		"running names":        {func(r string) bool { return r != "pod" }, 0},
+		"running IDs":          {func(r string) bool { return r != "pod#1" }, 2},
+		"running whole names":  {func(r string) bool { return r != seen[0] }, 2},
+		"stopped IDs":          {func(r string) bool { return r == "pod#2" || r == "pod#3" }, 2},
+		"other IDs of a name":  {func(r string) bool { return strings.HasPrefix(r, "pod#") && r != "pod#1" }, 2},
+		"seen but not running": {func(r string) bool { return slices.Contains(seen, r) && r != "pod#1" }, 0},
+	} {
+		counter := crdt.NewGCounter("z")
+		for _, replica := range seen {
+			counter.Merge(crdt.NewGCounter(replica).Add(1))
+		}
+		require.Equal(t, test.combined, counter.Combine(test.isGone).Value(), form)
+		counter.Merge(crdt.NewGCounter(seen[0]).Add(11))
+		require.EqualValues(t, 13, counter.Value(), form)
 	}
 }
 

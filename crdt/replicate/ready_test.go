@@ -235,7 +235,7 @@ func TestCostOfAReplicaName(t *testing.T) {
 		c.start(name)
 		c.NoError(c.nodes[name].Update(c.ctx, "n", increment))
 		empty := len(must(crdt.NewGCounter("").MarshalBinary()))
-		c.InDelta(len(name)+12, len(c.encodings(name)["n"])-empty, 1)
+		c.InDelta(len(name)+20, len(c.encodings(name)["n"])-empty, 1)
 	})
 }
 

@@ -170,7 +170,7 @@ func (s *service) checkPod(p *pod, period string, want uint64) {
 	for name := range p.store.Names() {
 		s.NoError(p.store.View(s.ctx, name, func(n *crdt.GCounter) { size += len(must(n.MarshalBinary())) }))
 	}
-	s.LessOrEqual(size, 4*(len(p.name)+16))
+	s.LessOrEqual(size, 4*(len(p.name)+24))
 	s.LessOrEqual(p.store.Stats().HistoryBytes, 1<<10)
 	s.NoError(p.store.View(s.ctx, period, func(n *crdt.GCounter) { s.Equal(want, n.Value(), p.name) }))
 }

@@ -48,7 +48,7 @@ func TestRestartsOnAWALKeepTheCountAndTheSize(t *testing.T) {
 		require.NoError(t, store.Update(t.Context(), "n", increment))
 		require.NoError(t, store.View(t.Context(), "n", func(n *crdt.GCounter) {
 			require.EqualValues(t, i+1, n.Value())
-			require.Less(t, len(must(n.MarshalBinary())), 20)
+			require.Less(t, len(must(n.MarshalBinary())), 28)
 		}))
 		require.NoError(t, errors.Join(store.Close(), log.Close()))
 	}
