@@ -69,6 +69,17 @@ func (c *cluster[S]) crash(name string) {
 	c.nodes[name].Close()
 }
 
+func (c *cluster[S]) endNetworkFaults() {
+	c.Heal()
+	for _, from := range c.config.Peers {
+		for _, to := range c.config.Peers {
+			if from != to {
+				c.Link(from, to).Set(sim.Faults{})
+			}
+		}
+	}
+}
+
 func (c *cluster[S]) within(d time.Duration) context.Context {
 	ctx, cancel := context.WithTimeout(c.ctx, d)
 	c.T().Cleanup(cancel)

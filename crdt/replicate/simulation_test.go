@@ -103,14 +103,7 @@ func (s *simulation) replaceDisk(node string) {
 
 // checkEnd allows too little time for the routine comparisons to hide a fault of the cursors.
 func (s *simulation) checkEnd() {
-	s.Heal()
-	for _, from := range s.config.Peers {
-		for _, to := range s.config.Peers {
-			if from != to {
-				s.Link(from, to).Set(sim.Faults{})
-			}
-		}
-	}
+	s.endNetworkFaults()
 	s.sleep(20 * time.Second)
 	s.requireEqualBytes("a", s.config.Peers[1:]...)
 	for name, want := range s.want {
