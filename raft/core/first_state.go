@@ -22,6 +22,13 @@ func (c *Core) mustSaveTermBefore(info SnapshotInfo) bool {
 	return len(info.Registry.Disks) == 0 && info.Index >= restoredIndex && c.disk.hard.Term <= info.Term && c.term > info.Term
 }
 
+// mustSaveEntryBeforeOwnVote reports whether entries follow a first state, but none of them is saved. A
+// crash could then save a vote of this node for itself without them, which looks like a true start.
+func (c *Core) mustSaveEntryBeforeOwnVote() bool {
+	saved := c.disk.lastDurable
+	return saved >= restoredIndex && len(c.registries[c.registryAt(saved)].Disks) == 0 && !c.isNewGroup()
+}
+
 // wouldStartGroupAgain reports whether this node could elect itself with a copy of a first state.
 func (c *Core) wouldStartGroupAgain() bool {
 	voters := c.Membership().Voters

@@ -57,6 +57,41 @@ func TestTermIsSavedBeforeACopyOfTheFirstState(t *testing.T) {
 	require.True(t, s.BeginInstall(s.now, firstStateOfA))
 }
 
+// A crash can save the vote of a batch without its entries.
+func TestOwnVoteIsNotSavedBesideOnlyACopy(t *testing.T) {
+	s := startTestNode(t, testConfig, State{Hard: HardState{Term: 5}, Snapshot: firstStateOfA})
+	const lostDisk = 99
+	registry, _ := Registry{Group: 77, Disks: []Disk{{"a", lostDisk}}}.AppendBinary(nil)
+	entries := []Entry{{Index: firstStateOfA.Index + 1, Term: 4, Kind: EntryDisks, Data: registry}}
+	takeOver := Message{Kind: MsgTimeoutNow, From: "b", Term: 5}
+	s.holdDisk = true
+	s.receive(Message{Kind: MsgAppend, From: "b", Term: 5, Group: 77, Index: firstStateOfA.Index, LogTerm: firstStateOfA.Term, Entries: entries})
+	s.receive(takeOver)
+	batch, ok := s.NextBatch()
+	require.True(t, ok)
+	startTestNode(t, testConfig, State{Hard: batch.Hard, Snapshot: firstStateOfA}).requireNoStart()
+
+	s.Saved(s.now)
+	s.receive(takeOver)
+	require.Equal(t, Candidate, s.Role())
+}
+
+// A leader that fails may ask a voter to take over although that has just lost its disk.
+func TestEmptyNodeDoesNotTakeOver(t *testing.T) {
+	for _, voters := range [][]string{abc[:1], abc} {
+		config := testConfig
+		config.Voters = voters
+		config.NewGroupObstacle = func() string { return "b has data" }
+		s := startTestNode(t, config, State{})
+		s.receive(offerOfFirstState)
+		s.receive(Message{Kind: MsgTimeoutNow, From: "b", Term: s.term})
+		require.Equal(t, Follower, s.Role())
+
+		require.True(t, s.BeginInstall(s.now, firstStateOfA))
+		startTestNode(t, config, State{Hard: s.disk.hard, Snapshot: firstStateOfA}).requireNoStart()
+	}
+}
+
 func TestOnlyVoterStartsItsOwnGroup(t *testing.T) {
 	for name, hard := range map[string]HardState{
 		"restored":                      {},
