@@ -9,6 +9,7 @@ package replicate
 // # Conditions
 //
 //   - The nodes use the same type, and trust each other. A Storage keeps what it has saved.
+//   - newValue uses the replica name that it gets.
 //   - A node that starts from a backup sets Config.Restored.
 //   - The random IDs of writers (46 bits), the IDs of values that are merged (42 bits) and the hashes
 //     of a comparison (63 bits) do not collide.
@@ -20,7 +21,7 @@ package replicate
 //  2. A replica name and a counter (a dot) name one change in all states that are ever merged.
 //  3. A node has the effect of all deltas up to its cursors, unless it has refused one as undecodable
 //     or has taken the cursors from a node that has.
-//  4. A node with a Storage sends no delta, value or cursor before it has saved it.
+//  4. A node with a Storage puts no delta, value or cursor into a push or reply before it has saved it.
 //  5. A value only grows, as a pair of a generation and a state that is ordered by the generation
 //     first. A crash takes it back to what was saved.
 //
@@ -38,8 +39,9 @@ package replicate
 // A change is visible before it is durable. emptyOutbox saves before it sends, and serve flushes after
 // it has built its reply. A peer asks for a single large delta only after its announcement, which
 // follows the save. So no peer has a number or dot that the disk lacks, and a restarted node can resume
-// its name. A merge into another value of the Store is saved after what it has merged. The condition is
-// that the program lets no unsaved copy leave the Store, and uses none from an Update that has failed.
+// its name. A merge of a copy from View into another value of the Store is saved after what it has
+// merged. The condition is that the program lets no unsaved copy leave the Store, and uses none from an
+// Update before that call has returned nil.
 // Tests: TestNothingLeavesANodeBeforeItIsSaved, the power cuts.
 //
 // A disk may be empty or old. The node then draws a new writer ID, and so a new replica name. Without
@@ -62,7 +64,7 @@ package replicate
 // A value is a list of encoded parts, which is compacted beside the updates. putCompacted keeps the
 // parts that were added meanwhile. partsSince returns at least the parts that a decoded state lacks,
 // and merging one twice changes nothing. putCompacted and keepDecoded discard the work of an earlier
-// generation. Tests: TestEveryChangeOfALargeValueIsKept, TestConcurrentUpdatesAreAllKept.
+// generation. Tests: TestCompactionKeepsWhatHappenedMeanwhile, TestConcurrentUpdatesAreAllKept.
 //
 // Delete raises the generation that its node knows by one. The table never forgets a name, and ignores
 // lower generations. An update carries the generation that it has read, so a concurrent deletion wins.
