@@ -192,3 +192,31 @@ func (s *absence) requireNewValues(times int) {
 		s.T().FailNow()
 	}
 }
+
+// b invalidates before it has ever listed a, and c keeps a copy from a. Then b lists and removes a
+// without reaching it.
+func TestRepeatedAbsenceLeavesNoOldCopy(t *testing.T) {
+	present, all := []string{"b", "c"}, []string{"a", "b", "c"}
+	for removals := range 3 {
+		runCluster(t, cache.Config{TTL: time.Hour}, func(t *testing.T, c *cluster) {
+			c.get(c.a)
+			c.Crash("b")
+			c.b = must(cache.Start(cache.Config{Load: c.load, TTL: time.Hour, Transport: c.Restart("b", nil), Members: present}))
+			defer c.b.Close()
+			c.Cut("b", "a")
+			require.NoError(t, c.change(c.b))
+			for range 20 {
+				require.Equal(t, "0", c.get(c.c))
+			}
+			for range removals {
+				require.NoError(t, c.b.SetMembers(all))
+				c.pass(time.Second)
+				require.NoError(t, c.b.SetMembers(present))
+			}
+			c.Heal()
+			require.NoError(t, c.b.SetMembers(all))
+			c.pass(5 * time.Second)
+			require.Equal(t, "1", c.get(c.c), "after %d removals", removals)
+		})
+	}
+}
