@@ -40,6 +40,7 @@ func TestWrongMessagesAreRejected(t *testing.T) {
 		"change of another batch":   func(m *Message) { m.Changes[2] = signed(2, Statement{Kind: ViewChange, Number: 2, View: 2}) },
 		"change of another kind":    func(m *Message) { m.Changes[2] = signed(2, Statement{Kind: Commit, Number: 3, View: 2}) },
 		"forged change":             func(m *Message) { m.Changes[0].Prepared = 0 },
+		"claim of the same view":    func(m *Message) { m.Changes[2], m.Certificate = change(2, 2, 3, batch), votes(Prepare, 3, 2, batch) },
 		"few votes":                 func(m *Message) { m.Certificate.Votes = m.Certificate.Votes[:2] },
 		"vote twice":                func(m *Message) { m.Certificate.Votes[0] = m.Certificate.Votes[1] },
 		"votes of another batch":    func(m *Message) { m.Certificate = votes(Prepare, 2, 1, batch) },
@@ -60,6 +61,21 @@ func TestWrongMessagesAreRejected(t *testing.T) {
 		w.nodes[3].step(m)
 		require.Equal(t, name != "", w.nodes[3].rejected == 1, name)
 		require.Equal(t, name != "", len(w.queue) == 0, name)
+	}
+}
+
+// A node with an empty disk votes on these batches, although it may have voted on them before.
+func TestFirstBatchesMustBeEmpty(t *testing.T) {
+	for name, batch := range map[string]*Batch{"empty": {}, "with data": {Data: []byte{1}}, "another author": {Author: 1}} {
+		n := newWorld(4).nodes[3]
+		n.restart()
+		for number := uint64(1); number <= EmptyBatches; number++ {
+			m := &Message{Signed: signed(0, Statement{Kind: Prepare, Number: number, Digest: batch.Digest()}), Batch: batch}
+			m.Kind = Propose
+			n.step(m)
+			require.Equal(t, name == "empty", n.latest[Propose][0] == m, "batch %d, %s", number, name)
+			n.step(decision(4, number, new(Batch)))
+		}
 	}
 }
 
