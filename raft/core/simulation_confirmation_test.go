@@ -41,7 +41,17 @@ func (n *simNode) receiveConfirmation(m *Message) {
 		n.w.fail("a confirmation brings no data", "%s: %v", n.name, &simMessage{m})
 	}
 	n.w.coverage.confirmedReads += len(c.Reads)
+	if m.Kind == MsgConfirm && len(c.Messages) > 0 && c.Messages[0].Kind == MsgConfirmReply {
+		n.noVoteBefore = n.now() + n.config.Election
+	}
 	n.flush()
+}
+
+// checkNewVote checks that a node keeps the promise of its last confirmation, on which a lease may depend.
+func (n *simNode) checkNewVote(request *Message) {
+	if !request.Force && n.now() < n.noVoteBefore {
+		n.w.fail("no vote soon after a confirmation", "%s grants %v", n.name, &simMessage{request})
+	}
 }
 
 // congest lets the messages of a node wait. With some luck, a leader also loses one follower, which then
