@@ -19,8 +19,8 @@ package replicate
 //
 //  1. A writer and a number name one delta.
 //  2. A replica name and a counter (a dot) name one change in all states that are ever merged.
-//  3. A node has the effect of all deltas up to its cursors, unless it has refused one as undecodable
-//     or has taken the cursors from a node that has.
+//  3. A node has the effect of all deltas up to its cursors, unless some node could not decode a
+//     delta or a stored value. The cursors of that node include what it lacks, and others take them over.
 //  4. A node with a Storage puts no delta, value or cursor into a push or reply before it has saved it.
 //  5. A value only grows, as a pair of a generation and a state that is ordered by the generation
 //     first. A crash takes it back to what was saved.
@@ -81,4 +81,5 @@ package replicate
 //
 // The argument for Wait is incomplete while some node cannot decode a value. A node remembers only the
 // last peer that has sent such data for a name, and forgets the refusal after a comparison with that
-// peer. No simulation draws undecodable values.
+// peer. A node that cannot decode a stored value shows it as empty in a comparison, so its own Wait can
+// succeed although the peer lacks that value. No simulation draws undecodable values.
