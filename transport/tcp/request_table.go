@@ -1,6 +1,9 @@
 package tcp
 
-import "slices"
+import (
+	"maps"
+	"slices"
+)
 
 // The two streams of a connection are not in order with each other, and a request that must be
 // delivered outlives its call. So several requests can have the same slot, and the arrival of one
@@ -11,6 +14,7 @@ import "slices"
 type requestTable struct {
 	slots      []*request          // by the slot of the call, which is faster than a map
 	collisions map[uint64]*request // the requests that found their slot taken
+	peak       int                 // the largest size of that map
 }
 
 // find returns the request with a number, or nil.
@@ -40,6 +44,7 @@ func (t *requestTable) add(r *request) {
 		t.collisions = map[uint64]*request{}
 	}
 	t.collisions[r.id] = r
+	t.peak = max(t.peak, len(t.collisions))
 }
 
 // remove removes a request that was added. Only the first call has an effect.
@@ -48,8 +53,22 @@ func (t *requestTable) remove(r *request) {
 		t.slots[slot] = nil
 	} else if t.collisions[r.id] == r {
 		delete(t.collisions, r.id)
+		t.shrinkCollisions()
 	}
 }
+
+// shrinkCollisions replaces a map that is mostly empty. A map keeps the memory of its largest size,
+// and no limit counts that.
+func (t *requestTable) shrinkCollisions() {
+	if t.peak <= smallCollisions || len(t.collisions) >= t.peak/4 {
+		return
+	}
+	t.collisions = maps.Collect(maps.All(t.collisions))
+	t.peak = len(t.collisions)
+}
+
+// smallCollisions is the size of a map of collisions that is not worth replacing.
+const smallCollisions = 64
 
 // contexts returns the contexts of all requests.
 func (t *requestTable) contexts() (contexts []*requestContext) {

@@ -117,6 +117,21 @@ func TestEmptyRequestsWithOneSlotAreLimited(t *testing.T) {
 	}
 }
 
+func TestTableShrinksAfterManyRequestsWithOneSlot(t *testing.T) {
+	var table requestTable
+	requests := make([]request, 8000)
+	for use := range requests {
+		requests[use].id = uint64(use) << slotBits
+		table.add(&requests[use])
+	}
+	for use := range len(requests) - 1 {
+		table.remove(&requests[use])
+	}
+	last := &requests[len(requests)-1]
+	require.Same(t, last, table.find(last.id))
+	require.LessOrEqual(t, table.peak, smallCollisions)
+}
+
 func TestOnlyTheLastEarlyCancelsAreKept(t *testing.T) {
 	const cancels, forgotten = 10_000, 10_000 - maxEarlyCancels
 	n := startHoldingNode(t, smallLimits)
