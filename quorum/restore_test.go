@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/quorum"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 // restore starts some nodes from backups, and waits until they are ready and quiet.
@@ -118,4 +119,23 @@ func TestAllNodesAreRestoredAlthoughBackupsAreDamaged(t *testing.T) {
 			require.Equal(t, "new", c.get("a", "k", quorum.Read{R: 3}))
 		})
 	}
+}
+
+func TestRepairOfARestoredNodeWaitsForTheHealer(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.putKeys("a", "old")
+		c.wait(time.Second)
+		backup := c.backup("a")
+		c.putKeys("a", "new")
+		c.stop("a", true)
+		c.storages["a"] = backup
+		for i := range 10 {
+			c.damage(key(i+1), "a")
+		}
+		c.Link("a", "b").Set(sim.Faults{Delay: sim.Constant(10 * time.Millisecond)}) // the healer waits for b
+		c.indexed, c.config.Restored = []string{"a"}, true
+		c.restart("a")
+		require.NoError(t, c.nodes["a"].Repair(c.within(time.Minute)))
+		require.Equal(t, "new", c.stored("a", key(1)))
+	})
 }
