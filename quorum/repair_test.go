@@ -347,3 +347,68 @@ func TestATombstoneStaysUntilANewOwnerHasComparedItsKeys(t *testing.T) {
 		require.Zero(t, c.nodes["a"].Stats().Tombstones)
 	})
 }
+
+// While its record is damaged, a skips the tombstone of b. Then it heals to the value of c.
+func TestATombstoneStaysUntilADamagedOwnerHasCopiedIt(t *testing.T) {
+	simulate(t, shortLifetime, func(t *testing.T, c *world) {
+		c.put("a", "k", "v")
+		c.wait(time.Second)
+		c.failing.Store("a", "Put Delete")
+		c.failing.Store("c", "Put")
+		_, err := c.stores["b"].Delete(t.Context(), "k", quorum.Version{})
+		require.ErrorIs(t, err, quorum.ErrUncertain)
+		c.damage("k", "a")
+		c.wait(10 * time.Second)
+
+		c.Partition([]string{"a"}, []string{"b"})
+		c.failing.Delete("a")
+		c.wait(10 * time.Second)
+		require.False(t, c.faultsOf("a").hasDamage())
+		c.failing.Store("a", "Put Delete")
+		c.failing.Delete("c")
+		c.wait(2 * time.Second)
+		require.Empty(t, c.get("b", "k"))
+		c.Heal()
+		c.wait(10 * time.Second)
+		c.failing.Clear()
+		c.wait(10 * time.Second)
+		require.Empty(t, c.get("a", "k", quorum.Read{R: 3}))
+		require.Zero(t, c.nodes["b"].Stats().Tombstones)
+	})
+}
+
+// As above, but d compares its keys with a while a cannot read the tombstone.
+func TestATombstoneStaysUntilANewOwnerCouldReadIt(t *testing.T) {
+	simulate(t, shortLifetime, func(t *testing.T, c *world) {
+		c.join("d")
+		c.reconfigure("a", 1, "a", "b", "c", "d")
+		placed, k := newRing(t, "a", "b", "c", "d"), key(0)
+		for i := 1; slices.Contains(placed.Owners(nil, k, 3), "d"); i++ {
+			k = key(i)
+		}
+		c.put("a", k, "v")
+		c.wait(time.Second)
+		c.failing.Store("b", "Put")
+		c.failing.Store("c", "Put")
+		_, err := c.stores["a"].Delete(t.Context(), k, quorum.Version{})
+		require.ErrorIs(t, err, quorum.ErrUncertain)
+		c.wait(10 * time.Second)
+
+		c.Partition([]string{"a"}, []string{"d"})
+		c.reconfigure("b", 2, "a", "b", "d")
+		c.wait(2 * time.Second)
+		c.failing.Store("d", "Put Delete")
+		c.failing.Delete("b")
+		require.Empty(t, c.get("a", k))
+		c.failing.Store("a", "Put Delete")
+		c.damage(k, "a")
+		c.Heal()
+		c.wait(3 * time.Second)
+		c.failing.Delete("a")
+		c.wait(10 * time.Second)
+		c.failing.Clear()
+		c.wait(10 * time.Second)
+		require.Empty(t, c.get("a", k, quorum.Read{R: 3}))
+		require.Zero(t, c.nodes["a"].Stats().Tombstones)
+	})
+}
