@@ -112,6 +112,36 @@ func TestRegistrationCountsWhenCommitted(t *testing.T) {
 	require.Equal(t, last+2, s.commitIndex)
 }
 
+// A removed node stays in the registry until the next one. If it became the only voter while that
+// one is uncommitted, no majority could ever register it again.
+func TestChangeWaitsForAVoterThatAnUncommittedRegistryOmits(t *testing.T) {
+	s := startLeader(t, testConfig)
+	acknowledge := func(from string) {
+		s.flush()
+		s.receive(Message{Kind: MsgAppendReply, From: from, Term: s.term, Index: s.LastIndex(), Round: s.leaderState.round})
+	}
+	_, err := s.Reconfigure(s.now, Membership{Voters: []string{"a", "b"}, Learners: []string{"l"}})
+	require.NoError(t, err)
+	acknowledge("b")
+	acknowledge("b")
+	require.False(t, s.MembershipChanging())
+	acknowledge("l")
+	require.Zero(t, s.latestRegistry().disk("c"))
+
+	onlyC := Membership{Voters: []string{"c"}}
+	for range 2 {
+		_, err = s.Reconfigure(s.now, onlyC)
+		require.ErrorIs(t, err, ErrNotReady)
+		acknowledge("c")
+	}
+
+	acknowledge("b") // commits the registry without c
+	acknowledge("c") // registers c again
+	acknowledge("b")
+	_, err = s.Reconfigure(s.now, onlyC)
+	require.NoError(t, err)
+}
+
 // A node that belongs to another group takes nothing from a leader, and the leader says
 // so.
 func TestOtherGroupIsRefused(t *testing.T) {
