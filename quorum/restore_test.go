@@ -139,3 +139,27 @@ func TestRepairOfARestoredNodeWaitsForTheHealer(t *testing.T) {
 		require.Equal(t, "new", c.stored("a", key(1)))
 	})
 }
+
+// The rounds with c have waited for the healer for a long time when b returns.
+func TestRepairOfARestoredNodeSucceedsWhenAnOwnerHasReturned(t *testing.T) {
+	simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+		c.putKeys("a", "old")
+		c.wait(time.Second)
+		backup := c.backup("a")
+		c.putKeys("a", "new")
+		c.wait(time.Second)
+		c.stop("a", true)
+		c.stop("b", false)
+		c.storages["a"] = backup
+		c.damage(key(1), "a")
+		c.Link("a", "b").Set(sim.Faults{Delay: sim.Constant(10 * time.Millisecond)})
+		c.indexed, c.config.Restored = []string{"a"}, true
+		c.restart("a")
+		c.wait(11 * time.Second)
+		c.config.Restored = false
+		c.restart("b")
+		c.wait(10 * time.Millisecond)
+		require.NoError(t, c.nodes["a"].Repair(c.within(time.Minute)))
+		require.Equal(t, "new", c.stored("a", key(1)))
+	})
+}
