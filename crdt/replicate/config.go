@@ -71,7 +71,7 @@ type Config struct {
 	MaxValues int
 	// MaxValueBytes is the encoded size beyond which Update refuses to grow a value. Default 16 MiB;
 	// 1 KiB to 64 MiB. Concurrent updates can exceed both limits, because a node accepts what its
-	// peers have accepted.
+	// peers have accepted. Status.LimitReason warns from three quarters of each.
 	MaxValueBytes int
 	// HistoryBytes is the memory for the newest deltas of all nodes. A peer that has missed more
 	// copies whole values. Default 16 MiB; 1 KiB to 1 GiB.
