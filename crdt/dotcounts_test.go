@@ -41,7 +41,7 @@ func TestADeltaOfOneReplicaMergesLikeAnyOther(t *testing.T) {
 				continue
 			}
 			delta := deltas[max(0, len(deltas)-1-random.IntN(4))] // some are late, repeated or lost
-			wider := newMap("unused").Remove() // an empty delta
+			wider := newMap("unused").Remove()                    // an empty delta
 			wider.Merge(delta)
 			wider.Merge(known)
 			require.Equal(t, long.Merge(wider), short.Merge(delta))
