@@ -367,15 +367,24 @@ func TestANewPartitionIsReadFromItsStart(t *testing.T) {
 	})
 }
 
-// franz-go joins again without reporting the loss of its partitions if the answer to a join is
-// that the member is unknown.
 func TestAMemberThatIsRemovedDuringARebalanceReadsTheCommitsAgain(t *testing.T) {
+	rejoinAfter(t, kerr.UnknownMemberID)
+}
+
+// After this answer, franz-go joins with a new ID, and does not report the loss of its partitions.
+func TestAMemberThatGetsANewIDReadsTheCommitsAgain(t *testing.T) {
+	require.Contains(t, rejoinAfter(t, kerr.MemberIDRequired), "the group has removed this consumer")
+}
+
+// rejoinAfter refuses the join of a member that has a partition, checks that the member reads the
+// commits again, and returns its log.
+func rejoinAfter(t *testing.T, refusal *kerr.Error) (logged string) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.produce(numbered(0, 4, 4)...)
 		first := c.start(pubsub.Group{}, postponing(func(n int) bool { return n == 1 }))
 		settle()
 		id := c.GroupInfo(groupName).Members[0].MemberID
-		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.JoinGroup}, Err: kerr.UnknownMemberID, TopLevel: true, When: func(r kmsg.Request) bool {
+		c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.JoinGroup}, Err: refusal, TopLevel: true, When: func(r kmsg.Request) bool {
 			return r.(*kmsg.JoinGroupRequest).MemberID == id
 		}})
 		second := c.start(pubsub.Group{}, postponing(always))
@@ -384,10 +393,11 @@ func TestAMemberThatIsRemovedDuringARebalanceReadsTheCommitsAgain(t *testing.T) 
 		c.produce(numbered(4, 1, 5)...)
 		settle()
 		synctest.Wait()
-		require.Contains(t, first.logged(), "the group has removed this consumer")
 		require.Equal(t, []int{0, 2, 3, 4}, first.numbers())
 		require.NoError(t, first.Err())
+		logged = first.logged()
 	})
+	return logged
 }
 
 // The cluster loses the records from offset 5 on while the group has no consumer. kfake cannot
