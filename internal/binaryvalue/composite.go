@@ -143,7 +143,8 @@ func decodeComposite(r reflect.Value, data []byte, depth int) error {
 	case len(data) == 0 && canBeNil(r):
 		return nil
 	case len(data) > 0 && data[0] > compositeFormat:
-		return fmt.Errorf("%w: format %d of a %s", ErrNewerFormat, data[0], r.Type())
+		// The encoding does not name its type, so the first byte of a string or number looks like a format.
+		return fmt.Errorf("%w, or from a value of another type: format %d of a %s", ErrNewerFormat, data[0], r.Type())
 	case len(data) == 0 || data[0] != compositeFormat || depth > maxDepth:
 		return notEncodingOf(r)
 	}

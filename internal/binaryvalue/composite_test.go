@@ -57,6 +57,13 @@ func TestStructOfRelease3(t *testing.T) {
 	require.ErrorIs(t, err, binaryvalue.ErrNewerFormat)
 }
 
+func TestErrorNamesAChangedTypeAsACause(t *testing.T) {
+	_, err := binaryvalue.Decode[order](mustEncode(t, "tea"))
+	require.ErrorContains(t, err, "another type")
+	_, err = binaryvalue.Decode[struct{ N *int }](mustEncode(t, struct{ N int }{5}))
+	require.ErrorContains(t, err, "another type")
+}
+
 func TestRandomStructsComeBack(t *testing.T) {
 	type value struct {
 		A map[base][]string
