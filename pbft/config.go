@@ -13,7 +13,7 @@ import (
 
 // Config configures a Node. The first five fields are required.
 type Config struct {
-	// Group must be the same on all members.
+	// Group must be the same on all members. Only its Clients can be changed, as their comment says.
 	Group Group
 	// Key is the private key of the member that has the name of the Transport.
 	Key ed25519.PrivateKey
@@ -45,6 +45,9 @@ type Config struct {
 	// same on all members. A node keeps the batches of about two such periods in memory.
 	// The group stands still if a period is shorter than the time to write a snapshot.
 	// Defaults 4096 and 64 MiB.
+	//
+	// To change them, restart the members one by one. Until two periods after the last restart,
+	// Status may report that the snapshot differs, or that too few members have signed it.
 	CheckpointBatches, CheckpointBytes int
 }
 

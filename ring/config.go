@@ -40,7 +40,8 @@ var (
 )
 
 // Config configures a [Ring]. The zero value is a good default. Use the same Config
-// in every process that has to agree on the owners of keys.
+// in every process that has to agree on the owners of keys. Another VirtualNodes gives
+// keys other owners. To change it, make a second Ring, and move the data with a [Plan].
 type Config struct {
 	// VirtualNodes is the number of points that a node of weight 1 has on the ring:
 	// 1 to [MaxVirtualNodes], default [DefaultVirtualNodes]. More points spread

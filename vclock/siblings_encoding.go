@@ -121,6 +121,10 @@ type siblingJSON[T any] struct {
 // {"clock":{"a":2},"values":[{"dot":"a=2","value":"x"}]}. The values follow the rules of
 // encoding/json. It returns an error if a value is a string that is not valid UTF-8,
 // or a struct that has only unexported fields.
+//
+// A program that lacks a field of T drops it from JSON without an error, and the replicas then keep
+// different values under one dot. So give all replicas a new field before you set it. The binary
+// encoding refuses such a value instead.
 func (s Siblings[T]) MarshalJSON() ([]byte, error) {
 	encoded := siblingsJSON[T]{Clock: s.clock, Values: make([]siblingJSON[T], len(s.values))}
 	for i, v := range s.values {

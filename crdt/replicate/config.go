@@ -37,7 +37,8 @@ type Config struct {
 	// Transport connects the nodes. Close it after the Store.
 	Transport transport.Transport
 	// Service is the name of the Store, such as "carts": 1 to 100 bytes. It is the same on all
-	// nodes. Start fails if another service of the Transport has this name.
+	// nodes, and cannot be changed: another name is another Store, which needs its own Storage.
+	// Start fails if another service of the Transport has this name.
 	Service string
 	// Cluster names the cluster, in at most 100 bytes. Nodes and storages of another cluster are
 	// refused. Set it if addresses can pass from one cluster to another. Set it from the first start,

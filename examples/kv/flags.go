@@ -82,16 +82,19 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 	flags.BoolVar(&c.insecure, "insecure", false, "use no TLS between nodes, instead of -certs: anyone on the network can then read and change all data")
 	flags.Var((*cli.Keyword)(&c.mode), "mode", "`mode` ap uses quorums, without a leader; mode cp uses Raft; despite the names,\n"+
 		"both are CP: reads are linearizable, and a server without a majority refuses commands;\n"+
-		"must be the same on all nodes")
-	flags.IntVar(&c.replicas, "replicas", 3, "-mode ap: `number` of nodes that store each key; must be the same on all nodes")
+		"must be the same on all nodes, and cannot be changed later")
+	flags.IntVar(&c.replicas, "replicas", 3, "-mode ap: `number` of nodes that store each key; must be the same on all nodes, and cannot be changed later")
 	flags.StringVar(&c.dir, "data", "", "`folder` for the data of this node; without it, -mode ap keeps the data in memory")
 	flags.Var((*cli.Keyword)(&c.engine), "engine", "-mode ap: `name` of the engine for a new -data: pebble (default) may have more keys than fit\n"+
 		"into memory; bolt has a single file, keeps all keys in memory, and writes more slowly")
 	flags.BoolVar(&c.restored, "restored", false, "-mode ap: the data is from a backup, so the node copies what it lacks before it counts")
 	flags.Var((*cli.Keyword)(&c.reads), "reads", "-mode cp: `method` index: a majority confirms the leader for every read; method lease is faster,\n"+
-		"but relies on clocks that run at the same speed; must be the same on all nodes")
-	flags.Var((*cli.Duration)(&c.raft.heartbeat), "heartbeat", "-mode cp: `time` between two heartbeats of the leader; must be the same on all nodes")
-	flags.Var((*cli.Duration)(&c.raft.election), "election", "-mode cp: `time` without a heartbeat until the nodes elect a new leader; must be the same on all nodes")
+		"but relies on clocks that run at the same speed; must be the same on all nodes;\n"+
+		"to change it, restart them one by one, and wait for -election between each stop and start")
+	flags.Var((*cli.Duration)(&c.raft.heartbeat), "heartbeat", "-mode cp: `time` between two heartbeats of the leader; must be the same on all nodes;\n"+
+		"to change it, restart them one by one, and keep it several times shorter than the -election of each")
+	flags.Var((*cli.Duration)(&c.raft.election), "election", "-mode cp: `time` without a heartbeat until the nodes elect a new leader; must be the same on all nodes;\n"+
+		"to change it, restart them one by one; before you lower it, give all nodes -reads index")
 	flags.IntVar(&c.raft.snapshot, "snapshot", 100_000, "-mode cp: `number` of log entries between two snapshots")
 	flags.IntVar(&c.clients, "clients", defaults.maxClients, "largest `number` of clients")
 	flags.Var((*cli.Duration)(&c.timeout), "timeout", "`time` limit of a command")
