@@ -123,3 +123,18 @@ func TestStalledLogShowsItsTopicsAndTheCause(t *testing.T) {
 		require.Regexp(t, `kind="storage_failed".* 1`, text(t, c), "while a new group locks the topic")
 	})
 }
+
+// fullLog has reached a limit of its own, and two of its topic.
+type fullLog struct{ fixedLog }
+
+func (fullLog) ReachedLimits() []pubsub.ReachedLimit {
+	return []pubsub.ReachedLimit{{Reason: "topics"}, {Topic: "orders", Reason: "bytes"}, {Topic: "orders", Reason: "groups"}}
+}
+
+func TestLimitsOfALogHaveOneSeriesForEachTopic(t *testing.T) {
+	c := metrics.New()
+	require.NoError(t, c.Add("shop", fullLog{}))
+	page := text(t, c)
+	require.Regexp(t, `parley_problem{kind="near_limit",name="shop",severity="warning",source="\w+"} 1`, page)
+	require.Regexp(t, `parley_problem{kind="near_limit",name="shop",.*topic="orders"} 1`, page)
+}
