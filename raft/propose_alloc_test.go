@@ -13,7 +13,7 @@ import (
 
 // This test does not run with the race detector, which makes sync.Pool drop objects at
 // random. It counts the allocations of all three nodes.
-func TestProposeDoesNotAllocate(t *testing.T) {
+func TestProposeAllocatesOnlyTheCopiesOfTheFollowers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startCluster(t, raft.Config{StateMachine: &counter{}}, abc...)
 		leader := c.leader()
@@ -23,6 +23,6 @@ func TestProposeDoesNotAllocate(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		require.Less(t, allocs, 1.0)
+		require.LessOrEqual(t, allocs, 2.0)
 	})
 }

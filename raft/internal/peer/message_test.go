@@ -3,7 +3,9 @@ package peer
 import (
 	"fmt"
 	"math"
+	"runtime"
 	"testing"
+	"weak"
 
 	"github.com/stretchr/testify/require"
 
@@ -90,7 +92,7 @@ func TestMessageSize(t *testing.T) {
 	require.LessOrEqual(t, len(AppendMessage(nil, "users-7", &core.Message{Kind: core.MsgHeartbeat, Term: 2, Commit: 1000, Round: 5})), 16)
 }
 
-func TestDecodingDoesNotAllocateForEntries(t *testing.T) {
+func TestDecodingAllocatesOnceForAllEntries(t *testing.T) {
 	body := AppendMessage([]byte{Version}, "", &everyMessage[1])
 	var in Inbox
 	allocs := testing.AllocsPerRun(1000, func() {
@@ -98,7 +100,24 @@ func TestDecodingDoesNotAllocateForEntries(t *testing.T) {
 		in.Next()
 		in.Close()
 	})
-	require.Less(t, allocs, 0.1) // for the slab
+	require.Equal(t, 1.0, allocs)
+}
+
+// Groups compact their logs at different times.
+func TestEntryKeepsNoEntriesOfAnotherGroupInMemory(t *testing.T) {
+	var in Inbox
+	receive := func(group string) []byte {
+		m := core.Message{Kind: core.MsgAppend, Entries: []core.Entry{{Data: make([]byte, 100)}}}
+		in.Open("a", "b", AppendMessage([]byte{Version}, group, &m))
+		defer in.Close()
+		require.True(t, in.Next())
+		return in.Message.Entries[0].Data
+	}
+	kept := receive("quiet")
+	compacted := weak.Make(&receive("busy")[0])
+	runtime.GC()
+	require.Nil(t, compacted.Value())
+	runtime.KeepAlive(kept)
 }
 
 func TestInboxStopsAtAnUnknownKind(t *testing.T) {
