@@ -1,6 +1,7 @@
 package raft
 
 import (
+	"bytes"
 	"sync"
 
 	"github.com/parley-go/parley/raft/core"
@@ -74,6 +75,17 @@ func (q *proposalQueue) take() proposalBatch {
 	q.next, q.spare = q.spare, proposalBatch{}
 	q.bytes, q.proposing = 0, false
 	return taken
+}
+
+// separate is called if commands of a batch were refused. It gives the accepted ones and all later
+// ones new memory, because they would keep the refused ones alive until the log is compacted.
+func (q *proposalQueue) separate(accepted []Entry) {
+	for i := range accepted {
+		accepted[i].Data = bytes.Clone(accepted[i].Data)
+	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.slab = nil
 }
 
 // recycle keeps the memory of a batch from take for a later one. The caller holds replica.mu.
