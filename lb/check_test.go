@@ -2,11 +2,14 @@ package lb_test
 
 import (
 	"context"
+	"crypto/tls"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"os"
 	"runtime"
 	"slices"
 	"sync"
@@ -344,6 +347,28 @@ func TestGRPCCheckOverTLS(t *testing.T) {
 	defer s.Close()
 	config := s.Client().Transport.(*http.Transport).TLSClientConfig
 	require.NoError(t, lb.GRPCCheck("", config)(t.Context(), backendOf(t, s)))
+}
+
+func TestGRPCCheckClosesItsConnectionToAHungServer(t *testing.T) {
+	for _, config := range []*tls.Config{nil, {}} {
+		listener, err := net.Listen("tcp", "127.0.0.1:0")
+		require.NoError(t, err)
+		defer listener.Close()
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		result := make(chan error)
+		go func() { result <- lb.GRPCCheck("", config)(ctx, lb.Backend{Name: listener.Addr().String()}) }()
+		conn, err := listener.Accept()
+		require.NoError(t, err)
+		defer conn.Close()
+		require.NoError(t, conn.SetDeadline(time.Now().Add(time.Minute)))
+		_, err = conn.Read(make([]byte, 1))
+		require.NoError(t, err)
+		cancel()
+		require.ErrorIs(t, <-result, context.Canceled)
+		_, err = io.Copy(io.Discard, conn)
+		require.NotErrorIs(t, err, os.ErrDeadlineExceeded)
+	}
 }
 
 // One of two real servers becomes unhealthy and recovers.
