@@ -10,7 +10,8 @@ import (
 	"github.com/parley-go/parley/transport/tcp"
 )
 
-// certificateWarning is how long before its end a certificate is a problem.
+// certificateWarning is how long before its end a certificate is a problem. For a node, it is at most a third
+// of the lifetime, because a short-lived certificate would otherwise always be one.
 const certificateWarning = 30 * 24 * time.Hour
 
 const (
@@ -24,7 +25,7 @@ func Certificate(c tcp.CertificateStatus, now time.Time) (problems []Problem) {
 		p := Problem{Kind: CertificateUnreadable, Text: "this node cannot load its certificate files", Advice: "correct them before it restarts", MustStay: true}
 		problems = append(problems, p.withError(c.ReloadError))
 	}
-	switch soon := now.Add(certificateWarning); {
+	switch {
 	case c.Problem != nil:
 		return append(problems, Problem{
 			Kind: CertificateInvalid, Text: c.Problem.Error() + ", so new connections fail", Advice: certificateAdvice(c, now),
@@ -33,9 +34,9 @@ func Certificate(c tcp.CertificateStatus, now time.Time) (problems []Problem) {
 				return !c.WrongName && !isWithinDates(c, now) && isWithinDates(c, now.Add(-offset))
 			},
 		})
-	case isBefore(c.AuthorityNotAfter, soon):
+	case isBefore(c.AuthorityNotAfter, now.Add(certificateWarning)):
 		return append(problems, expiringCertificate("the authority", c.AuthorityNotAfter, now, replaceAuthority))
-	case isBefore(c.NotAfter, soon):
+	case isBefore(c.NotAfter, now.Add(min(certificateWarning, c.NotAfter.Sub(c.NotBefore)/3))):
 		return append(problems, expiringCertificate("this node", c.NotAfter, now, renewCertificate))
 	}
 	return problems
