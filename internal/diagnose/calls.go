@@ -12,12 +12,18 @@ import (
 
 // This file has the problems of calls to other services.
 
+// maxIdle is how long a problem of calls lasts after the open time or the ejection if no further call
+// comes. Only a call can end those states, and a server that has been replaced never gets one.
+const maxIdle = 10 * time.Minute
+
 // Breaker returns the problems of a breaker.
 func Breaker(s breaker.Stats) []Problem {
 	var text string
 	switch {
 	case s.Mode == breaker.ForceOpen:
 		text = "the breaker is forced open, and rejects all calls"
+	case s.IdleFor >= maxIdle:
+		return nil
 	case s.State != breaker.Closed && s.Mode == breaker.MetricsOnly:
 		text = "calls fail, and the breaker would reject them if this were no dry run"
 	case s.State == breaker.Open:
@@ -30,7 +36,10 @@ func Breaker(s breaker.Stats) []Problem {
 	return []Problem{{Kind: BreakerOpen, Text: text}}
 }
 
-// KeyedBreaker returns the problems of a breaker.Keyed, whose breakers are not closed for the given keys.
+// HasProblem reports whether a breaker has a problem.
+func HasProblem(b *breaker.Breaker) bool { return len(Breaker(b.Stats())) > 0 }
+
+// KeyedBreaker returns the problems of a breaker.Keyed, given the keys whose breakers have a problem.
 func KeyedBreaker(open []string) []Problem {
 	if len(open) == 0 {
 		return nil
@@ -42,12 +51,19 @@ func KeyedBreaker(open []string) []Problem {
 // Balancer returns the problems of a balancer.
 func Balancer(s lb.Stats, backends iter.Seq[lb.Status]) (problems []Problem) {
 	names := map[lb.State][]string{}
+	outdated := false // s still counts ejections that the next call will end
 	for b := range backends {
-		names[b.State] = append(names[b.State], b.Name)
+		if b.IdleFor >= maxIdle {
+			outdated = true
+		} else {
+			names[b.State] = append(names[b.State], b.Name)
+		}
 	}
-	if s.InUse == 0 {
+	switch {
+	case outdated:
+	case s.InUse == 0:
 		problems = append(problems, Problem{Kind: NoBackends, Text: "no backend can get calls"})
-	} else if s.PanicMode {
+	case s.PanicMode:
 		problems = append(problems, Problem{Kind: NoBackends, Text: "so few backends are available that unhealthy ones get calls too"})
 	}
 	if list := names[lb.Unhealthy]; len(list) > 0 {

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -63,5 +65,21 @@ func FuzzDifferentKeysHaveDifferentLabels(f *testing.F) {
 	f.Add("\xfc", "\uFFFDfc")
 	f.Fuzz(func(t *testing.T, a, b string) {
 		require.Equal(t, a != b, strings.Count(openKeys(t, a, b), "\nparley_breaker_key_state{") == 2)
+	})
+}
+
+func TestKeyWithoutCallsIsNoProblem(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k, err := breaker.NewKeyed[string](breaker.KeyedConfig{Breaker: breaker.Config{Consecutive: 1, OpenFor: time.Minute, DisableJitter: true}})
+		require.NoError(t, err)
+		c := metrics.New()
+		require.NoError(t, c.Add("shop", k))
+		require.Error(t, breaker.Run(t.Context(), k.Get("old"), func(context.Context) error { return io.EOF }))
+		time.Sleep(10 * time.Minute)
+		require.Contains(t, text(t, c), `kind="breaker_open"`)
+		time.Sleep(time.Minute)
+		page := text(t, c)
+		require.NotContains(t, page, `kind="breaker_open"`)
+		require.Contains(t, page, `parley_breaker_key_state{key="old",name="shop",state="half-open"} 1`)
 	})
 }
