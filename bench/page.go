@@ -22,6 +22,7 @@ const introduction = `A program writes this page, and [performance](../docs/perf
 	go -C bench run . -o README.md
 	go -C bench run . -o README.md ring lb
 	BENCH_NETWORK=1 go -C bench run . -o README.md -count 3 network    # only on request, as root
+	BENCH_JOB_RUNS=100000 go -C bench run . -o README.md -count 1 -bench Aged memory    # only on request
 
 The program saves each section as soon as it is measured. The flag -count sets the number of runs, and -bench selects tables. With both -bench and -o, a section keeps its other tables. The machine is a virtual one that shares its processors, so a lead can change by half or more between two runs. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations and median latencies.
 

@@ -23,7 +23,7 @@ func (parleyMachine) Snapshot() (func(io.Writer) error, error) {
 	return func(io.Writer) error { return nil }, nil
 }
 
-func startParley(p process) (proposeFunc, error) {
+func startServer(p process) (*server.Server, error) {
 	config := server.Config{
 		Cluster: "memory", Name: fmt.Sprint(p.Position), Listen: p.Peers[p.Position], Seeds: p.Peers,
 		Dir: p.Dir, Plaintext: true, Raft: raft.Config{StateMachine: parleyMachine{}},
@@ -31,7 +31,11 @@ func startParley(p process) (proposeFunc, error) {
 	for i := range p.Peers {
 		config.Voters = append(config.Voters, fmt.Sprint(i))
 	}
-	s, err := server.Start(config)
+	return server.Start(config)
+}
+
+func startParley(p process) (proposeFunc, error) {
+	s, err := startServer(p)
 	return func(command []byte) error {
 		_, err := s.Propose(context.Background(), command)
 		return err

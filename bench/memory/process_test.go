@@ -50,7 +50,10 @@ func runServer(settings string) error {
 		return err
 	}
 	start := startParley
-	if p.Library == "hashicorp" {
+	switch p.Library {
+	case "parley-job":
+		start = startParleyWithJob
+	case "hashicorp":
 		start = startHashicorp
 	}
 	propose, err := start(p)
