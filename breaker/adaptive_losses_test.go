@@ -1,7 +1,10 @@
 package breaker_test
 
 import (
+	"context"
 	"net/http"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,4 +58,42 @@ func TestOnlyLostCallsTakeTheLimitBelowInitial(t *testing.T) {
 		sendRequests(handlerTaking(a, time.Hour), 15, 20, time.Second)
 		require.Less(t, a.Stats().Limit, 10)
 	})
+}
+
+func TestCallsThatAreCancelledAfterAShortWaitAreNoOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := handlerTaking(newFixedAdaptive(t, 25, configWithMaxLatency()), 100*time.Millisecond) // 250 requests a second
+		burst := func(size int, timeout time.Duration) int {
+			var clients sync.WaitGroup
+			var answered atomic.Int64
+			for range size {
+				clients.Go(func() { answered.Add(int64(sendRequests(h, 1, 1, timeout))) })
+			}
+			clients.Wait()
+			return int(answered.Load())
+		}
+		require.Equal(t, 25, burst(50, 150*time.Millisecond))
+		require.Equal(t, 100, burst(100, 5*time.Second))
+	})
+}
+
+func TestUnusedLimitReturnsToInitial(t *testing.T) {
+	for _, algorithm := range []breaker.Algorithm{breaker.Gradient{}, breaker.Gradient{MaxLatency: time.Second}, breaker.AIMD{Backoff: 0.5}} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newAdaptive(t, breaker.AdaptiveConfig{Algorithm: algorithm, Initial: 8, Samples: 5})
+			call := func(times int, pause time.Duration, result error) {
+				for range times {
+					breaker.Run(t.Context(), a, func(context.Context) error {
+						time.Sleep(200 * time.Millisecond)
+						return result
+					})
+					time.Sleep(pause)
+				}
+			}
+			call(30, 10*time.Second, context.DeadlineExceeded)
+			require.Equal(t, 1, a.Stats().Limit, "%#v", algorithm)
+			call(100, 10*time.Second, nil)
+			require.Equal(t, 8, a.Stats().Limit, "%#v", algorithm)
+		})
+	}
 }
