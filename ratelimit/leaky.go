@@ -41,14 +41,15 @@ func NewLeaky(limit Limit, config LeakyConfig) (*Leaky, error) {
 }
 
 // Wait blocks until the event may happen. If the queue is full, it returns ErrFull at
-// once. The other errors are those of Limiter.Wait.
+// once. The other errors are those of Limiter.Wait. In a sustained overload, at most Queue
+// shed callers block beside those in the queue, and further ones get their error at once.
 func (l *Leaky) Wait(ctx context.Context) error { return l.limiter.wait(ctx, 1, l.queue) }
 
 // SetLimit changes the limit, also for the callers that are waiting. The error is that
 // of New.
 func (l *Leaky) SetLimit(limit Limit) error { return l.limiter.SetLimit(limit, 1) }
 
-// Waiting returns how many callers are waiting.
+// Waiting returns how many callers are waiting in the queue, which shed callers do not join.
 func (l *Leaky) Waiting() int {
 	l.limiter.lock()
 	defer l.limiter.mu.Unlock()

@@ -3,6 +3,8 @@ package overload_test
 import (
 	"context"
 	"errors"
+	"math"
+	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -118,6 +120,21 @@ func (c *tally) startWorkers(f call) {
 	}
 }
 
+// drain lets workers do a number of jobs, each of them once.
+func (c *tally) drain(workers, jobs int, timeout time.Duration, job func(*rand.Rand) call) {
+	var next atomic.Int64
+	for range workers {
+		c.Go(func() {
+			for i := next.Add(1); i <= int64(jobs); i = next.Add(1) {
+				c.try(timeout, job(rand.New(rand.NewPCG(uint64(i), 0))))
+				time.Sleep(ms)
+			}
+		})
+		time.Sleep(time.Microsecond)
+	}
+	c.Wait()
+}
+
 // successesUnderOverload counts 20 s of a load of about 75 calls a second.
 func successesUnderOverload(timeout time.Duration, f call) int {
 	var before, measured tally
@@ -194,6 +211,34 @@ func TestWorkersSucceedBesideRareMisses(t *testing.T) {
 		workers.Wait()
 		require.EqualValues(t, 12, others.failed.Load())
 		require.Zero(t, workers.failed.Load())
+	})
+}
+
+// Workers pay for each job by its size, and a few large jobs miss their deadlines.
+func TestFewMissesDoNotFailAWholeBatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limiter := must(ratelimit.New(ratelimit.Per(30_000, time.Second), 30_000))
+		var batch tally
+		batch.drain(19, 2000, time.Second, func(r *rand.Rand) call {
+			size := min(16_000, 1+int(600*math.Exp(r.NormFloat64())))
+			return func(ctx context.Context) error { return limiter.WaitN(ctx, size) }
+		})
+		require.Less(t, batch.failed.Load(), int64(200))
+	})
+}
+
+// The timeout is only for the wait, so the Bulkhead wastes nothing that shedding could save.
+func TestBulkheadAsASemaphoreShedsNothing(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := must(breaker.NewBulkhead(breaker.BulkheadConfig{Concurrent: 2}))
+		var batch tally
+		batch.drain(25, 300, time.Second, func(*rand.Rand) call {
+			return func(ctx context.Context) error {
+				return breaker.Run(ctx, b, func(context.Context) error { return work(t.Context()) })
+			}
+		})
+		require.Positive(t, b.Stats().GaveUp)
+		require.Zero(t, b.Stats().Shed)
 	})
 }
 
