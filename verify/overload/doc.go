@@ -9,6 +9,9 @@
 //	SIM_SEED=365 SIM_SEEDS=1 go test ./overload -v -run Drawn
 //	go test ./overload -run Drawn -untuned    # beyond the promise
 //
+// Capacities of 20 to 40 calls a second are drawn too, although the promise leaves them out. A long
+// search finds a few of those that get less than 80%.
+//
 // A seed fixes the cell and the times of its calls, but not the jitter of retries or the order of
 // goroutines. The settings that the manual teaches are in settings_test.go.
 package overload

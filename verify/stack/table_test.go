@@ -1,5 +1,23 @@
 // Package stack tests retries, balancer and breakers together, with the real clients and servers
 // of net/http and gRPC. The connections are in memory, and the time is virtual.
+//
+// The tests check that a call runs twice only if it is safe to repeat, and these rules:
+//
+//  1. If one of three servers has one of six faults, at least 99% of the repeatable calls succeed, with
+//     every policy. Only the default policy runs with a budget.
+//  2. If up to five of 3, 6 or 20 servers refuse connections or have no route, and one works, all calls
+//     succeed, with every policy.
+//  3. If the DNS answer is partial or reordered, all calls succeed, with every policy.
+//  4. If a minority of three or five servers is slow, hangs, answers 429 or 503, ignores attempts to
+//     connect, or shuts down, at least 99% of the repeatable calls succeed with the default policy.
+//
+// The second and the last rule are tested at 1, 10 and 1,000 calls a second, and with a client that is
+// new or has run before. By default, all cases of the first rule run, and a sample of the others. The
+// flag -all runs every case.
+//
+// If most servers have one of the faults of the last rule, the attempts and the budget run out.
+// "go test ./stack -all -v -run Minority" logs how many repeatable calls fail then. In the worst case,
+// that is 2.4% with two faulty servers of three, 1.8% with three of five, and 35% with four of five.
 package stack
 
 import (
