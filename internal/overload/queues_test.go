@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/parley-go/parley/breaker"
 	"github.com/parley-go/parley/internal/overload"
+	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/ratelimit"
 	"github.com/parley-go/parley/retry"
 )
@@ -120,14 +122,14 @@ func (c *tally) startWorkers(f call) {
 	}
 }
 
-// drain lets workers do a number of jobs, each of them once.
-func (c *tally) drain(workers, jobs int, timeout time.Duration, job func(*rand.Rand) call) {
+// drain lets workers do each job once.
+func (c *tally) drain(workers int, timeout time.Duration, jobs []call) {
 	var next atomic.Int64
 	for range workers {
 		c.Go(func() {
-			for i := next.Add(1); i <= int64(jobs); i = next.Add(1) {
-				c.try(timeout, job(rand.New(rand.NewPCG(uint64(i), 0))))
-				time.Sleep(ms)
+			for i := next.Add(1); i <= int64(len(jobs)); i = next.Add(1) {
+				c.try(timeout, jobs[i-1])
+				time.Sleep(10 * ms)
 			}
 		})
 		time.Sleep(time.Microsecond)
@@ -217,13 +219,21 @@ func TestWorkersSucceedBesideRareMisses(t *testing.T) {
 // Workers pay for each job by its size, and a few large jobs miss their deadlines.
 func TestFewMissesDoNotFailAWholeBatch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		limiter := must(ratelimit.New(ratelimit.Per(30_000, time.Second), 30_000))
+		limiter := must(ratelimit.New(ratelimit.Per(1000, time.Second), 30_000))
+		random := rand.New(rand.NewPCG(2, 7))
+		jobs := make([]call, 5000)
+		for i := range jobs {
+			size := min(16_000, 1+int(600*math.Exp(random.NormFloat64())))
+			jobs[i] = func(ctx context.Context) error {
+				if err := limiter.WaitN(ctx, size); err != nil {
+					return err
+				}
+				return wait.Sleep(ctx, 500*ms)
+			}
+		}
 		var batch tally
-		batch.drain(19, 2000, time.Second, func(r *rand.Rand) call {
-			size := min(16_000, 1+int(600*math.Exp(r.NormFloat64())))
-			return func(ctx context.Context) error { return limiter.WaitN(ctx, size) }
-		})
-		require.Less(t, batch.failed.Load(), int64(200))
+		batch.drain(18, 30*time.Second, jobs)
+		require.Less(t, batch.failed.Load(), int64(500))
 	})
 }
 
@@ -231,12 +241,11 @@ func TestFewMissesDoNotFailAWholeBatch(t *testing.T) {
 func TestBulkheadAsASemaphoreShedsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := must(breaker.NewBulkhead(breaker.BulkheadConfig{Concurrent: 2}))
+		job := func(ctx context.Context) error {
+			return breaker.Run(ctx, b, func(context.Context) error { return work(t.Context()) })
+		}
 		var batch tally
-		batch.drain(25, 300, time.Second, func(*rand.Rand) call {
-			return func(ctx context.Context) error {
-				return breaker.Run(ctx, b, func(context.Context) error { return work(t.Context()) })
-			}
-		})
+		batch.drain(25, time.Second, slices.Repeat([]call{job}, 300))
 		require.Positive(t, b.Stats().GaveUp)
 		require.Zero(t, b.Stats().Shed)
 	})
