@@ -10,7 +10,7 @@ step_kafka() {
 }
 
 search_kafka() {
-	with_brokers $older_kafka 1x -long -churn 10
+	with_brokers $older_kafka 1x -long -churn 10 -ageing 10
 	with_brokers $newest_kafka 1x -long -churn 10 -seed 11
 }
 

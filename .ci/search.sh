@@ -2,7 +2,7 @@
 
 step_search() {
 	local name
-	for name in behaviour platforms-all mutants seeds long; do run_step $name; done
+	for name in behaviour platforms-all mutants seeds long ageing; do run_step $name; done
 }
 
 # The race detector, other systems and processors, and the newest Go, beyond the default steps.
@@ -67,4 +67,12 @@ step_long() {
 	go test -count=1 -timeout 1h ./quorum -run '^(TestTheCostOfRepairDependsOnTheDifference|TestStalenessMatchesThePaper)$' -long
 	go test -count=1 -timeout 1h ./crdt/replicate -run '^TestFirstCopyCostsTheSameForEachValue$' -values 200000
 	go -C verify test -count=1 -timeout 1h ./ml -run '^TestRandomKills$' -kills 5
+}
+
+# The table of verify/ageing at ten times the ages of its sample, and the adapters. Kafka is aged in the
+# step long, which starts its brokers.
+step_ageing() {
+	need redis-server redis-server
+	go -C verify test -count=1 -timeout 2h -v ./ageing -ageing 10
+	in_each "quorum/pebble pubsub/jetstream ratelimit/redis retry/redis" go test -count=1 -timeout 1h -v -run '^TestAgeing$' . -ageing 10
 }

@@ -58,7 +58,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        step: [behaviour, platforms-all, mutants, seeds, long, peers]
+        step: [behaviour, platforms-all, mutants, seeds, long, ageing, peers]
     runs-on: ubuntu-latest
     steps:
       - uses: actions/checkout@v5
