@@ -21,7 +21,7 @@ const (
 type Growth struct {
 	Row     string  // the beginning of the first cell
 	Times   float64 // how often each event adds the figure, on all nodes together
-	Payload int     // the size of the command or message, if the row adds that to its figures
+	Payload int     // the size of a command or message, for a figure such as "its size and 20 bytes on disk"
 }
 
 // An allowance is the growth that the manual states for a system.
@@ -31,7 +31,7 @@ type allowance struct {
 }
 
 var (
-	figure        = regexp.MustCompile(`([\d,]+) bytes (in memory|on disk|encoded)`)
+	figure        = regexp.MustCompile(`(its \w+ and )?([\d,]+) bytes (in memory|on disk|encoded)`)
 	measureByUnit = map[string]measure{"in memory": heap, "on disk": disk, "encoded": encoded}
 )
 
@@ -61,11 +61,14 @@ func allowanceOf(manual string, growths []Growth) (allowed allowance, err error)
 		row, _, _ := strings.Cut(rows[1], "\n")
 		allowed.costs = allowed.costs || strings.Contains(row, costsPhrase)
 		for _, match := range figure.FindAllStringSubmatch(row, -1) {
-			bytes, err := strconv.Atoi(strings.ReplaceAll(match[1], ",", ""))
+			bytes, err := strconv.Atoi(strings.ReplaceAll(match[2], ",", ""))
 			if err != nil {
 				return allowed, err
 			}
-			allowed.perEvent[measureByUnit[match[2]]] += g.Times * float64(bytes+g.Payload)
+			if match[1] != "" {
+				bytes += g.Payload
+			}
+			allowed.perEvent[measureByUnit[match[3]]] += g.Times * float64(bytes)
 		}
 	}
 	return allowed, nil
