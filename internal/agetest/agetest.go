@@ -42,6 +42,7 @@ type System struct {
 	// and at the Limit.
 	Status func() []http.Handler
 	// Limit is the error of a limit that the events reach after the age N. The status must show that.
+	// The cost of refused calls is not measured.
 	Limit error
 	// Grows lists what the manual allows to grow.
 	Grows []Growth

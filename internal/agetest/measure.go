@@ -47,6 +47,9 @@ func (a *aged) measureCost(s *sample) error {
 			return err
 		}
 	}
+	if a.refusal != nil {
+		return nil // a refused call is not comparable to one that succeeds
+	}
 	s.values[allocated] = int64(memory().TotalAlloc-allocatedBefore) / int64(a.window)
 	s.values[sent] = (valueOf(a.Sent) - sentBefore) / int64(a.window)
 	return nil
