@@ -74,5 +74,5 @@ step_long() {
 step_ageing() {
 	need redis-server redis-server
 	go -C verify test -count=1 -timeout 2h -v ./ageing -ageing 10
-	in_each "quorum/pebble pubsub/jetstream ratelimit/redis retry/redis" go test -count=1 -timeout 1h -v -run '^TestAgeing$' . -ageing 10
+	in_each "pubsub/jetstream ratelimit/redis retry/redis quorum/pebble" go test -count=1 -timeout 1h -v -run '^TestAgeing$' . -ageing 10
 }
