@@ -94,7 +94,7 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 	flags.Var((*cli.Duration)(&c.raft.heartbeat), "heartbeat", "-mode cp: `time` between two heartbeats of the leader; must be the same on all nodes;\n"+
 		"to change it, restart them one by one, and keep it several times shorter than the -election of each")
 	flags.Var((*cli.Duration)(&c.raft.election), "election", "-mode cp: `time` without a heartbeat until the nodes elect a new leader; must be the same on all nodes;\n"+
-		"to change it, restart them one by one; before you lower it, give all nodes -reads index")
+		"to change it, first give all nodes -reads index, and then restart them one by one")
 	flags.IntVar(&c.raft.snapshot, "snapshot", 100_000, "-mode cp: `number` of log entries between two snapshots")
 	flags.IntVar(&c.clients, "clients", defaults.maxClients, "largest `number` of clients")
 	flags.Var((*cli.Duration)(&c.timeout), "timeout", "`time` limit of a command")
