@@ -43,7 +43,7 @@ type MemberHash struct {
 // Compare adds no entry, saves no snapshot and compacts no log. Commands wait only while Snapshot
 // returns its function. That can happen up to eight times if the load changes abruptly. A state machine
 // never has two snapshots open, so Compare waits for running snapshots and for other comparisons.
-// Later snapshots and backups wait for Compare, or for ten election timeouts if its node crashes.
+// Later snapshots and backups wait for Compare, or for ten election timeouts if its node stops or crashes.
 //
 // A member is not compared if it is silent for four election timeouts, has not applied the entry after
 // ten, runs a release before v0.8.0, or has Config.DisableSnapshots. The same holds if its Snapshot fails,

@@ -39,6 +39,7 @@ func TestWhatANonMemberMayRequest(t *testing.T) {
 			{"report", peer.Request{Op: peer.OpReport}, nil, nil},
 			{"link check", peer.Request{Op: peer.OpReport, Data: binary.AppendUvarint(nil, 1e9)}, transport.ErrDenied, transport.ErrDenied},
 			{"piece of a snapshot", peer.Request{Op: peer.OpSnapshot}, transport.ErrDenied, transport.ErrDenied},
+			{"hash", peer.Request{Op: peer.OpHash}, transport.ErrDenied, transport.ErrDenied},
 			{"transfer", peer.Request{Op: peer.OpTransfer, Data: []byte("c")}, transport.ErrDenied, raft.ErrNotLeader},
 			{"change of members", peer.Request{Op: peer.OpReconfigure, Data: alone}, transport.ErrDenied, raft.ErrNotLeader},
 		} {
