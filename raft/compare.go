@@ -1,8 +1,10 @@
 package raft
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/raft/internal/peer"
@@ -47,7 +49,7 @@ type MemberHash struct {
 //
 // A member is not compared if it is silent for four election timeouts, has not applied the entry after
 // ten, runs a release before v0.8.0, or has Config.DisableSnapshots. The same holds if its Snapshot fails,
-// panics or stalls.
+// panics or stalls, and if no member writes any data.
 //
 // The errors are those of Barrier, and ErrMembership if this node is not a member. If ctx ends, the
 // members stop hashing.
@@ -84,6 +86,11 @@ func (n *Node) sendHashRequest(ctx context.Context, node string, q peer.HashRequ
 
 // newComparison draws the conclusion from the results of the members.
 func newComparison(index uint64, members []MemberHash) Comparison {
+	if !slices.ContainsFunc(members, func(m MemberHash) bool { return m.Size > 0 }) { // stubs would always agree
+		for i, m := range members {
+			members[i] = MemberHash{Node: m.Node, Problem: cmp.Or(m.Problem, "its StateMachine.Snapshot has written nothing, so it is a stub or the state is empty")}
+		}
+	}
 	c := Comparison{Members: members, Agree: true}
 	hashes := map[uint64]string{} // by version
 	for _, m := range members {

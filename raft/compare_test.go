@@ -162,6 +162,22 @@ func TestCompareFindsADifferenceOnlyWithinAVersion(t *testing.T) {
 	}
 }
 
+// A withoutData has a Snapshot that writes nothing.
+type withoutData struct{ raft.StateMachine }
+
+func (withoutData) Snapshot() (func(io.Writer) error, error) {
+	return func(io.Writer) error { return nil }, nil
+}
+
+func TestSnapshotsWithoutDataDoNotAgree(t *testing.T) {
+	runCompared(t, func(_ string, n *comparedNode) { n.config.StateMachine = withoutData{n} }, func(t *testing.T, g comparedGroup) {
+		g["c"].count.Add(1)
+		c := must(g["a"].Compare(t.Context()))
+		require.False(t, c.Agree || c.Differ)
+		require.Contains(t, c.Members[2].Problem, "written nothing")
+	})
+}
+
 // A hashFilter calls filter before its node handles a request for a hash.
 type hashFilter struct {
 	transport.Transport
