@@ -42,7 +42,7 @@ const (
 	listKeys       // Range: return a listReply
 	keyBatch       // batchRequest: return a batchReply
 
-	// Unknown to release 3, which refuses them:
+	// Unknown to release 3. It refuses them in a reply of format 3, so the caller keeps that format:
 	getClock    // nothing: return a clockReading
 	peekVersion // keyRequest: return the digest, and the version or a later one, if possible from the index
 )

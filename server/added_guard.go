@@ -14,7 +14,8 @@ import (
 
 // Gossip values have no room for all groups that a program adds. So a node without data of such a group asks
 // the other nodes. Their answers say whether it may help to start the group, and whether it is ready without it.
-// This file only asks. The rule is in start_rule.go.
+// This file only asks. peers.go finds the nodes to ask, inquiry.go keeps their answers for each group, and
+// new_disk.go remembers across restarts that the disk is new. The rule is in start_rule.go.
 
 // An addedGuard has an inquiry for each added group that has no data on this node. Only its goroutines call
 // other parts, and never with mu, because a raft.Node calls the guard with its own lock.
@@ -262,6 +263,8 @@ func (g *addedGuard) beginRound(p peers) map[string]map[string]*inquiry {
 }
 
 // checkIsServer asks an unannounced peer whether it runs the group "state". One call serves all inquiries.
+// If it does, it counts as a server. Otherwise it is asked again after longestAskInterval, as long as an added
+// group lacks data on this node. Its silence holds up a group for at most firstAnswerTime.
 func (g *addedGuard) checkIsServer(ctx context.Context, ask dataQuery, node string) bool {
 	kind := ask(ctx, node, "state")
 	isServer := kind != raftguard.Unknown && kind != raftguard.NoLog

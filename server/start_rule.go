@@ -7,6 +7,7 @@ import (
 )
 
 // This file has the rule that the comment of StartGroup states. It does no I/O and reads no clock.
+// start_rule_test.go enumerates the rule. Change the comment, this file and the test together.
 
 // A situation is all that decides whether this node may help to start an added group.
 type situation struct {

@@ -1,5 +1,10 @@
 // Package raftguard declares how package server keeps a Raft group from beginning a second time.
 //
+// Raft lets the first voters start a group if all their disks are empty, even if the group has since moved
+// to other nodes. For the groups "state" and "lease", each server therefore announces in gossip whether it
+// has data: see new_group.go and restore.go in package server. Gossip has no room for all added groups, so
+// their guard asks the other servers: see added_guard.go there.
+//
 // Package server passes values with these interfaces as raft.Config.Storage and raft.HostConfig.Transport.
 // Package raft finds them by type assertions, so its exported names need not mention them.
 package raftguard
@@ -10,7 +15,8 @@ import (
 	"github.com/parley-go/parley/transport"
 )
 
-// A Storage decides whether its node may help to start the group. The node calls it with its lock held.
+// A Storage decides whether its node may help to start the group. A node without entries asks it
+// before it campaigns or votes for a first leader. The node calls it with its lock held.
 type Storage interface {
 	// NewGroupObstacle returns why a node with an empty log must wait, or "".
 	NewGroupObstacle() string

@@ -65,6 +65,7 @@ func (m *member) checkFetchWait() error {
 }
 
 // clusterAllowsShortWait first asks a broker that has a connection, because the others may be silent or far.
+// It asks all brokers only if the metadata.version of the cluster is below that of Kafka 3.9, or missing.
 func (m *member) clusterAllowsShortWait(ctx context.Context) bool {
 	versions := m.versionsOf(ctx, m.client.Broker(int(m.reached.Load())))
 	if !allowsShortWait(versions) {

@@ -18,6 +18,10 @@ var errThrottled = errors.New("a quota throttles the fetches")
 // A throttler keeps fetches and dead letters away from the client while a broker enforces a quota.
 // The client would wait with them in its one queue for that broker, in front of commits and heartbeats.
 // It pauses a partition while the window asks for that, or while the broker that serves it throttles.
+//
+// Commits still wait for a throttle in two cases. If kgo.Rack has moved the reading of a partition to a
+// follower, senderOf does not know that until the follower has sent a record of it. If a broker adds the
+// throttle to a response with records, as Redpanda does, the pause ends, and commits wait behind the next fetch.
 type throttler struct {
 	topic   string
 	logger  *slog.Logger
