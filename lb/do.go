@@ -8,7 +8,7 @@ import (
 
 // Do picks a backend, calls f with it, and reports the result to the Balancer. If the guard of one
 // backend refuses the call, such as an open breaker, Do goes on with the next backend: see
-// Failover in the package comment.
+// Failover and Overload in the package comment.
 //
 // Do does not repeat calls that have failed: package retry does. That includes the error of a failed
 // connection, because f may have made another call before.

@@ -45,26 +45,32 @@
 //
 // # Failover
 //
-// A call is refused if its dial fails, or if a guard on your own side rejects it: a circuit
-// breaker, a bulkhead or a rate limit. Each attempt of [Do] and [RoundTripper] follows this rule:
+// If a dial fails, or a guard on your own side rejects a call, [RoundTripper] tries another backend.
+// It stops after six failed dials. [Do] goes on only after a rejection. Neither repeats a call that
+// may have arrived. A guard is a circuit breaker, a bulkhead or a rate limit that runs in the function
+// of Do, or in the round tripper that RoundTripper wraps.
 //
-//  1. Order. It asks the backends in use, then the backups, then those that earlier attempts have
-//     tried, and last the ejected ones, also the untried first. It asks none twice, and no unhealthy
-//     or draining one. Of a priority that is out of use because of Config.PanicThreshold, it asks
-//     only the ejected ones. In panic mode, unhealthy and ejected backends are in use as well.
-//  2. End. It stops when a backend may have received the call, or after six failed dials, each of
-//     which it waits for. Do stops after one, and returns that error.
-//  3. Busy. If a rate limit or a bulkhead has refused the call for a working backend, it leaves out
-//     each ejected backend whose latest result, if repeated, would fail the call. A backend
-//     counts as working unless it is ejected or its latest dial has failed.
-//  4. Error. If no backend takes the call, it returns the refusal that is best for a retry: the
-//     rate limit of a working backend, then a failed dial, another rate limit, a full bulkhead,
-//     and an open breaker. If a dial to an available backend has failed, the first includes that
-//     error, and a retry does not wait for the limit: the backend may return sooner. Among rate
-//     limits of the same rank, it returns the one with the shortest wait.
-//  5. Last dial. Of the backends in use and the backups, the sixth dial goes to the one whose dial
-//     has failed longest ago, or not at all. So failing requests reach each of them in turn, and
-//     an old failure never keeps away the call that would show a recovery.
+// Both ask the backends in use first, then the backups, and ejected backends only as the last resort.
+// An attempt asks no backend twice. If none takes the call, the error is the rejection or the failed
+// dial that is best for a retry.
+//
+// # Overload
+//
+// A Balancer has no queue, and rejects no call because of load. Without guards, it sends each call to
+// a backend, however busy they all are. An answer such as 429 or 503 goes to the caller.
+//
+// If each backend has a guard, a call waits for as long as the guard of its backend makes it wait. If
+// that guard rejects it, the call goes to the next backend at once, with the time that it has left. If
+// its context has ended, it goes to no other backend.
+//
+// A rejection can take time. In a sustained overload, a rate limit that sheds a call blocks for up to
+// half of the call's remaining time before it rejects it. The next backend then has only the other
+// half, and its rate limit can take half of that again. A bulkhead sheds a call that has waited for
+// more than half of its time. Packages ratelimit and breaker say how to keep these waits short.
+//
+// If the guards of all backends reject a call, nothing has been sent. The error is that of one of the
+// guards, not [ErrNoBackends]. If guards of working backends name a wait, as rate limits do, it is the
+// error with the shortest wait. Package retry makes no further attempt before that wait has passed.
 //
 // # What to know
 //

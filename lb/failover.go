@@ -12,7 +12,12 @@ import (
 	"github.com/parley-go/parley/internal/httpwrap"
 )
 
-// This file implements the section Failover of the package comment.
+// This file has the rule of failover, which each attempt of Do and RoundTripper follows. Its clauses
+// stand above failOver, chooseNext and chooseForLastDial.
+//
+// A call is refused if its dial fails, or if a guard on the caller's side rejects it: a circuit
+// breaker, a bulkhead or a rate limit. A backend counts as working unless it is ejected or its latest
+// dial has failed.
 
 // maxDials bounds the dials and the time of a request while the whole service is down.
 const maxDials = 6
@@ -44,6 +49,15 @@ func (r refusalRank) isWait() bool { return r == waitForFailingBackend || r == w
 
 // failOver decides whether the attempt goes on after be has returned err. The result is the error for
 // the caller if it does not, or if no backend is left.
+//
+//   - End. An attempt stops when a backend may have received the call, when its context has ended, or
+//     after six failed dials, each of which it waits for. Do stops after one, and returns that error.
+//   - Error. If no backend takes the call, the attempt returns the refusal that is best for a retry:
+//     the rate limit of a working backend, then a failed dial, another rate limit, a full bulkhead,
+//     and an open breaker. If a dial to an available backend has failed, the first includes that
+//     error, and a retry does not wait for the limit: the backend may return sooner. Among rate
+//     limits of the same rank, it returns the one with the shortest wait. A bulkhead that sheds a
+//     call in a sustained overload names a wait, so it ranks as a rate limit.
 func (r *Request) failOver(ctx context.Context, be *backend, err error, redials bool) (goOn bool, result error) {
 	if !isRefusal(ctx, err) || !redials && !callerror.IsRejected(err) {
 		return false, be.balancer.markCertificateError(r.Tried, err)
@@ -100,6 +114,13 @@ func (r *Request) followsFailedDial() bool {
 }
 
 // chooseNext returns the next backend for a request that has a Tried or a failover, or nil if none is left.
+//
+//   - Order. An attempt asks the backends in use, then the backups, then those that earlier attempts
+//     have tried, and last the ejected ones, also the untried first. It asks none twice, and no unhealthy
+//     or draining one. Of a priority that is out of use because of Config.PanicThreshold, it asks
+//     only the ejected ones. In panic mode, unhealthy and ejected backends are in use as well.
+//   - Busy. If a rate limit or a bulkhead has refused the call for a working backend, the attempt leaves
+//     out each ejected backend whose latest result, if repeated, would fail the call.
 func (s *snapshot) chooseNext(b *Balancer, r Request, now int64) *backend {
 	f := r.failover
 	passes := [2]*Tried{r.Tried, nil} // the backends that each pass leaves out
@@ -136,6 +157,8 @@ func (s *snapshot) chooseNext(b *Balancer, r Request, now int64) *backend {
 }
 
 // chooseForLastDial returns the untried backend whose dial has failed longest ago or not at all, or nil.
+// The sixth dial goes to that one of the backends in use and the backups. So failing requests reach each
+// of them in turn, and an old failure never keeps away the call that would show a recovery.
 func (s *snapshot) chooseForLastDial(b *Balancer, r *Request) *backend {
 	compare := func(x, y *backend) int {
 		return cmp.Or(cmp.Compare(x.failedDial.Load(), y.failedDial.Load()), comparePriorities(x, y))
