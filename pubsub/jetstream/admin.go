@@ -38,7 +38,7 @@ func (b *Broker) Status(ctx context.Context, topic, group string) (status pubsub
 }
 
 // MoveGroup makes a group continue at a position. See [pubsub.Admin]. It upgrades a group of
-// release 2, and returns ErrUnavailable while consumers use that format.
+// v0.2.0, and returns ErrUnavailable while consumers use that format.
 func (b *Broker) MoveGroup(ctx context.Context, topic, group string, to pubsub.Position) (err error) {
 	defer addCause(ctx, &err)
 	if _, err := (pubsub.Group{Name: group, Start: to}).WithDefaults(); err != nil {

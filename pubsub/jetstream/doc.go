@@ -39,7 +39,7 @@
 //   - Config.GroupMaxBytes limits the size of dead letters, not their number.
 //
 // [docs/jetstream.md] has more on the speed of a group, accounts, leaf nodes and plain NATS clients.
-// [docs/upgrading-old.md] has the steps for groups of release 2.
+// [docs/upgrading-old.md] has the steps for groups of v0.2.0.
 //
 // [docs/jetstream.md]: https://github.com/parley-go/parley/blob/main/docs/jetstream.md
 // [docs/upgrading-old.md]: https://github.com/parley-go/parley/blob/main/docs/upgrading-old.md

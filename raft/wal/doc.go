@@ -35,8 +35,8 @@
 // restore a directory from a backup. If the newest files are missing and no other node has
 // the data, [AcceptMissingEnd] keeps the rest.
 //
-// Open reads the directories of all earlier releases. It continues a log of release 1 in a
-// new file, which needs Config.SegmentSize of free space. Release 1 cannot read that file.
+// Open reads the directories of all earlier releases. It continues a log of v0.1.0 in a
+// new file, which needs Config.SegmentSize of free space. Parley v0.1.0 cannot read that file.
 //
 // The guarantees depend on the disk. A disk that reports a sync before the data is safe
 // can lose the latest batches. If only the very last record is damaged, Open takes it for
