@@ -2,10 +2,12 @@ package breaker_test
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"time"
 
 	"github.com/parley-go/parley/breaker"
@@ -340,4 +342,24 @@ func ExampleMiddleware() {
 	handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
 	fmt.Println(w.Code, w.Header().Get("Retry-After"))
 	// Output: 503 1
+}
+
+// Protect a handler that only computes. The settings are for clients with a timeout of 1 s.
+func ExampleMiddleware_processor() {
+	guard, _ := breaker.NewAdaptive(breaker.AdaptiveConfig{
+		Algorithm: breaker.Gradient{MaxLatency: 250 * time.Millisecond},
+		Initial:   8,
+		WaitFor:   450 * time.Millisecond,
+		Waiting:   10_000,
+	})
+	checksum := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		runtime.Gosched() // lets the requests that wait for the processor reach the guard
+		fmt.Fprintf(w, "%.4x", sha256.Sum256([]byte(r.URL.Path)))
+	})
+	handler := breaker.Middleware(guard, checksum)
+
+	w := httptest.NewRecorder()
+	handler.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/", nil))
+	fmt.Println(w.Code, w.Body)
+	// Output: 200 8a5edab2
 }

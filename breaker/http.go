@@ -117,6 +117,10 @@ func (p *Permit) classifyResponse(ctx context.Context, result any, status int) (
 // then to next. Use a Bulkhead or an Adaptive to protect a server from more requests
 // than it can serve, and a Breaker to stop requests to a handler that fails.
 //
+// If next mostly computes, begin it with [runtime.Gosched]. Otherwise it can end before Go runs
+// another request, so the guard sees one fast call at a time while the others time out in front of it.
+// Middleware does not yield by itself, because the guard then also sees bursts, and can refuse them.
+//
 // If the guard rejects a request, the client gets status 503 with a Retry-After header.
 // It is at least one second, or the remaining open time of a Breaker.
 //

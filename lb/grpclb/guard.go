@@ -71,7 +71,8 @@ func GuardStream(g breaker.Guard) grpc.StreamClientInterceptor {
 // GuardUnaryServer returns an interceptor that handles a call only if the guard allows it. Use it
 // with a breaker.Adaptive, which finds out how many calls a server can handle at the same time.
 // Rejected calls get the code Unavailable, so that clients try another server. Health checks are
-// always handled.
+// always handled. A handler that mostly computes must begin with runtime.Gosched, as
+// breaker.Middleware describes.
 func GuardUnaryServer(g breaker.Guard) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (reply any, err error) {
 		if isHealthCheck(info.FullMethod) {
