@@ -11,7 +11,7 @@ import (
 	"github.com/parley-go/parley/lb"
 )
 
-// A ruleModel checks attempts against the section Failover of the package comment. It takes the
+// A ruleModel checks attempts against the rule in failover.go. It takes the
 // states of the backends from the Balancer, and keeps their history itself.
 type ruleModel struct {
 	balancer *lb.Balancer

@@ -49,5 +49,6 @@
 // The field trade is a name, which several entries can share. The field against lists the releases
 // that do better, and situations is a regular expression for the description. The trade hides only
 // those measures in those situations. A cost that a user can notice also gets a line in the
-// changelog. A comparison with an older release reports the costs that later releases accepted.
+// changelog, or on the page of its subject if hardly any user meets it.
+// A comparison with an older release reports the costs that later releases accepted.
 package behaviour
