@@ -46,9 +46,11 @@
 // # Failover
 //
 // If a dial fails, or a guard on your own side rejects a call, [RoundTripper] tries another backend.
-// It stops after six failed dials. [Do] goes on only after a rejection. Neither repeats a call that
-// may have arrived. A guard is a circuit breaker, a bulkhead or a rate limit that runs in the function
-// of Do, or in the round tripper that RoundTripper wraps.
+// It stops after six failed dials, and does not count rejections. [Do] goes on only after a
+// rejection. Neither repeats a call that may have arrived.
+//
+// A guard is a circuit breaker, a bulkhead or a rate limit that runs in the function of Do, or in the
+// round tripper that RoundTripper wraps.
 //
 // Both ask the backends in use first, then the backups, and ejected backends only as the last resort.
 // An attempt asks no backend twice. If none takes the call, the error is the rejection or the failed
@@ -65,8 +67,9 @@
 //
 // A rejection can take time. In a sustained overload, a rate limit that sheds a call blocks for up to
 // half of the call's remaining time before it rejects it. The next backend then has only the other
-// half, and its rate limit can take half of that again. A bulkhead sheds a call that has waited for
-// more than half of its time. Packages ratelimit and breaker say how to keep these waits short.
+// half, and its rate limit can take half of that again. In such an overload, a bulkhead sheds a call
+// when its turn comes, if it has waited for more than half of its time. That can leave almost no time
+// for the next backend. Packages ratelimit and breaker say how to keep these waits short.
 //
 // If the guards of all backends reject a call, nothing has been sent. The error is that of one of the
 // guards, not [ErrNoBackends]. If guards of working backends name a wait, as rate limits do, it is the

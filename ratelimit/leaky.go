@@ -40,8 +40,9 @@ func NewLeaky(limit Limit, config LeakyConfig) (*Leaky, error) {
 	return &Leaky{l, config.Queue}, nil
 }
 
-// Wait blocks until the event may happen. If the queue is full, it returns ErrFull at
-// once. The other errors are those of Limiter.Wait. In a sustained overload, at most Queue
+// Wait blocks until the event may happen. If the queue is full, it returns at once: a
+// *LimitedError if the wait would also exceed the deadline of ctx, and otherwise ErrFull.
+// The other errors are those of Limiter.Wait. In a sustained overload, at most Queue
 // shed callers block beside those in the queue, and further ones get their error at once.
 func (l *Leaky) Wait(ctx context.Context) error { return l.limiter.wait(ctx, 1, l.queue) }
 

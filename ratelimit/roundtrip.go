@@ -21,7 +21,8 @@ type Waiter interface {
 //
 // If the limiter returns an error, for example because the wait would exceed the deadline of
 // the request, RoundTrip returns that error and sends nothing. Breakers and balancers do not
-// count it as a failure of the service.
+// count it as a failure of the service. The wait is part of http.Client.Timeout, so in a batch,
+// call Wait yourself before each request.
 func RoundTripper(limiter Waiter, next http.RoundTripper) http.RoundTripper {
 	return RoundTripperFunc(func(r *http.Request) error { return limiter.Wait(r.Context()) }, next)
 }
