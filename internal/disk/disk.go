@@ -47,6 +47,8 @@ type File interface {
 	// Allocate extends the file to at least this length and allocates its space, so that
 	// later writes do not fail because the disk is full. New bytes are zero.
 	Allocate(size int64) error
+	// Truncate shortens the file to a length that is at most its present one.
+	Truncate(size int64) error
 	// Sync syncs the contents and the length. If it returns an error, another call of
 	// Sync may return nil although data is lost.
 	Sync() error

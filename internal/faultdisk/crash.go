@@ -104,7 +104,7 @@ func (d *Disk) mixSectors(n *node, left []byte, torn int) []byte {
 				continue
 			}
 			from, to := max(int(c.at), s*sector), min(int(c.at)+len(c.data), (s+1)*sector)
-			left = applyChange(left, change{int64(from), c.data[from-int(c.at) : to-int(c.at)]})
+			left = applyChange(left, change{at: int64(from), data: c.data[from-int(c.at) : to-int(c.at)]})
 		}
 	}
 	if torn >= 0 && torn*sector < min(len(old), len(left)) {

@@ -42,6 +42,28 @@ func TestWhatIsSyncedStays(t *testing.T) {
 	}
 }
 
+func TestTruncationIsLostOnlyBeforeItsSync(t *testing.T) {
+	for _, syncs := range []bool{false, true} {
+		lengths := map[int]bool{}
+		for seed := range uint64(100) {
+			b, _ := after(t, seed, func(d *faultdisk.Disk, f disk.File) {
+				put(t, f, 0, 'a', 2000)
+				require.NoError(t, f.Sync())
+				require.NoError(t, d.SyncDir("d"))
+				require.NoError(t, f.Truncate(700))
+				require.EqualValues(t, 700, d.Used())
+				if syncs {
+					require.NoError(t, f.Sync())
+				}
+			})
+			require.Equal(t, bytes.Repeat([]byte{'a'}, len(b)), b)
+			lengths[len(b)] = true
+		}
+		require.True(t, lengths[700])
+		require.Equal(t, !syncs, lengths[2000])
+	}
+}
+
 // Every kind of loss happens: nothing, everything, a prefix, some sectors, an incomplete
 // sector, and a name whose directory was not synced.
 func TestWhatIsNotSyncedIsLostInEveryWay(t *testing.T) {

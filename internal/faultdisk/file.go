@@ -20,8 +20,9 @@ type node struct {
 // A change is a write. If data is nil, the change resizes the file, and at is the new
 // length.
 type change struct {
-	at   int64 // offset
-	data []byte
+	at       int64 // offset
+	data     []byte
+	shortens bool // other changes only let the file grow
 }
 
 func (n *node) apply(c change) {
@@ -31,6 +32,9 @@ func (n *node) apply(c change) {
 
 // applyChange returns b after the change.
 func applyChange(b []byte, c change) []byte {
+	if c.shortens {
+		return slices.Clone(b[:min(int(c.at), len(b))])
+	}
 	if grow := int(c.at) + len(c.data) - len(b); grow > 0 {
 		b = append(b, make([]byte, grow)...)
 	}
@@ -122,6 +126,19 @@ func (f *file) Allocate(size int64) error {
 		}
 		f.node.apply(change{at: size})
 	}
+	if f.disk.countChange() {
+		return ErrCrashed
+	}
+	return nil
+}
+
+func (f *file) Truncate(size int64) error {
+	f.disk.mu.Lock()
+	defer f.disk.mu.Unlock()
+	if err := f.checkUsable(); err != nil {
+		return err
+	}
+	f.node.apply(change{at: size, shortens: true})
 	if f.disk.countChange() {
 		return ErrCrashed
 	}

@@ -174,6 +174,12 @@ func (w *Writer) Sync() error {
 // Begin starts the next segment, with at least room bytes for records. It syncs the
 // old one first, because the new segment says where the old one ends. Then it seals it.
 func (w *Writer) Begin(info []byte, room int64) error {
+	return w.BeginAndTrim(info, room, w.size-w.end)
+}
+
+// BeginAndTrim is like Begin, but frees the unused space of the old segment, except for keep bytes.
+// It does that only when the next segment exists, so a full disk takes no room from the old one.
+func (w *Writer) BeginAndTrim(info []byte, room, keep int64) error {
 	if w.file == nil {
 		return w.begin(Header{Number: 1, Info: info}, room)
 	}
@@ -183,9 +189,12 @@ func (w *Writer) Begin(info []byte, room int64) error {
 	if err := w.reserveSeal(); err != nil {
 		return errors.Join(ErrNotBegun, err)
 	}
-	old, salt, end := w.file, w.salt, w.end
+	old, salt, end, size := w.file, w.salt, w.end, w.size
 	if err := w.begin(Header{Number: w.number + 1, PrevEnd: w.end, PrevCRC: w.lastCRC, Info: info}, room); err != nil {
 		return err
+	}
+	if trimmed := end + max(keep, sealSize); trimmed < size {
+		_ = old.Truncate(trimmed) // a failure costs only space; the seal syncs the length
 	}
 	return errors.Join(w.sealPrevious(old, salt, end), old.Close())
 }

@@ -95,5 +95,6 @@ func (empty) WriteAt(p []byte, _ int64) (int, error) { return len(p), nil }
 func (empty) Close() error                           { return nil }
 func (empty) Size() (int64, error)                   { return 64 << 20, nil }
 func (empty) Allocate(int64) error                   { return nil }
+func (empty) Truncate(int64) error                   { return nil }
 func (empty) Unlinked() bool                         { return false }
 func (empty) Sync() error                            { return nil }
