@@ -89,9 +89,6 @@ func (t *topic) maxBytesReason() string {
 			reason = fmt.Sprintf("topic %s refuses appends, because it exceeds LogConfig.MaxBytes (%d) and group %s %s", t.name, config.MaxBytes, g.name, why)
 		}
 	}
-	if !t.isFullFrom(before) {
-		return ""
-	}
 	return reason
 }
 

@@ -3,6 +3,7 @@ package store
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"path/filepath"
 	"slices"
@@ -196,5 +197,9 @@ func (s *Store) readFileInto(buffer []byte, number uint64, from, to int64) ([]by
 	}
 	length := int(max(min(to, size)-from, 0))
 	data := slices.Grow(buffer[:0], length)[:length]
-	return data, disk.ReadFull(f, data, from)
+	n, err := f.ReadAt(data, from)
+	if errors.Is(err, io.EOF) { // the file may have been trimmed meanwhile
+		err = nil
+	}
+	return data[:n], err
 }
