@@ -41,7 +41,7 @@ func (d *Disk) countChange() (crash bool) {
 }
 
 // CrashIn makes the machine crash during the n-th change from now. 0 cancels that.
-// Writes, allocations, syncs and changes of names count.
+// Writes, allocations, truncations, syncs and changes of names count.
 func (d *Disk) CrashIn(n int) { d.withLock(func() { d.fault.crashIn = n }) }
 
 // FailSync makes the n-th sync from now fail, of a file or a directory.

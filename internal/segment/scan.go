@@ -86,7 +86,8 @@ func (s *Scanner) CheckRest() (torn bool, lost string) {
 }
 
 // endsInsideRecord reports whether the next record is longer than the rest of the file. No
-// crash can cause that, because a file has its full size before it becomes a segment.
+// crash can cause that, because a file has its full size before it becomes a segment,
+// and BeginAndTrim removes only unused space.
 func (s *Scanner) endsInsideRecord() bool {
 	rest := s.data[s.Offset:]
 	if len(rest) < RecordHeaderSize {
