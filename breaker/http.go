@@ -122,7 +122,7 @@ func (p *Permit) classifyResponse(ctx context.Context, result any, status int) (
 // Middleware does not yield by itself, because the guard then also sees bursts, and can refuse them.
 //
 // If the guard rejects a request, the client gets status 503 with a Retry-After header.
-// It is at least one second, or the remaining open time of a Breaker.
+// It is one second, or the remaining open time of a Breaker if that is longer.
 //
 // The status that next writes decides the outcome, as in RoundTripper. A Classify gets
 // the status as an int. A request that fails after its client has gone is Canceled. A

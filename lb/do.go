@@ -8,7 +8,8 @@ import (
 
 // Do picks a backend, calls f with it, and reports the result to the Balancer. If the guard of one
 // backend refuses the call, such as an open breaker, Do goes on with the next backend: see
-// Failover and Overload in the package comment.
+// Failover and Overload in the package comment. It then calls f again, so f must pass all its guards
+// before it sends anything.
 //
 // Do does not repeat calls that have failed: package retry does. That includes the error of a failed
 // connection, because f may have made another call before.

@@ -47,7 +47,8 @@
 //
 // If a dial fails, or a guard on your own side rejects a call, [RoundTripper] tries another backend.
 // It stops after six failed dials, and does not count rejections. [Do] goes on only after a
-// rejection. Neither repeats a call that may have arrived.
+// rejection. Neither repeats a call that may have arrived. For that, the function of Do must pass
+// all its guards before it sends anything.
 //
 // A guard is a circuit breaker, a bulkhead or a rate limit that runs in the function of Do, or in the
 // round tripper that RoundTripper wraps.
@@ -67,7 +68,7 @@
 //
 // A rejection can take time. In a sustained overload, a rate limit that sheds a call blocks for up to
 // half of the call's remaining time before it rejects it. The next backend then has only the other
-// half, and its rate limit can take half of that again. In such an overload, a bulkhead sheds a call
+// half, and its rate limit can take half of that again. In such an overload, a bulkhead can shed a call
 // when its turn comes, if it has waited for more than half of its time. That can leave almost no time
 // for the next backend. Packages ratelimit and breaker say how to keep these waits short.
 //
