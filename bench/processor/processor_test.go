@@ -41,6 +41,10 @@ var (
 // The Bulkhead runs 4 calls, and lets 16 wait. The adaptive limiter of failsafe-go has the same first limit
 // and longest wait as that of Parley, and a queue of two to three times its limit. It has no setting
 // like MaxLatency, and correlates limit and latency only after ten windows, so these runs show its warm-up.
+//
+// With 1 ms at five times the capacity, both adaptive guards can miss the goal. In a profile of Parley's
+// server, the handler has 76% of the processor and the guard 2%. Most of the rest reads and answers
+// requests, most of which are refused.
 func BenchmarkHTTP(b *testing.B) {
 	compare(b, settings{Protocol: overHTTP, Processors: 1},
 		parley,
