@@ -7,7 +7,7 @@ import (
 	"github.com/parley-go/parley/vclock"
 )
 
-// Limits of the names in the clock of a key of Siblings. docs/quorum-design.md has the argument.
+// Limits of the names in the clock of a key of Siblings. docs/internals/quorum-design.md has the argument.
 const (
 	smallClock  = 1024    // up to this size, a clock takes any names from a write
 	largeClock  = 1 << 14 // up to this size, it takes maxNewNames from each write
