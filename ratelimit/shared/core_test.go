@@ -282,3 +282,22 @@ func TestOwnershipKeepsFewRings(t *testing.T) {
 	}
 	require.Greater(t, o.readyAt(mine), now, "after too many changes, all keys wait")
 }
+
+func TestRepeatedReturnCountsOnce(t *testing.T) {
+	for _, order := range [][]int{{0, 1}, {1, 0}} {
+		o, k := newTestOwnedKeys(), &leasedKey{key: "k"}
+		r := o.handleRequest(later, 0, "a", wants(1, 20), 1)
+		k.handleGrant(later, later, wants(1, 20), &r)
+		require.Equal(t, taken, k.take(later, 15))
+		end := k.expiresAt
+		require.Equal(t, askOwner, k.take(end, 1))
+		messages := []request{{key: "k", returned: k.returnUnused(end, second)}}
+		k.addWaiter(1)
+		messages = append(messages, k.newRequest(end, o.lease, o.burst))
+		for _, i := range order {
+			messages[i].incarnation, messages[i].sequence = 1, uint64(2+i)
+			o.handleRequest(end, 0, "a", &messages[i], 1)
+		}
+		require.EqualValues(t, 5, o.keys["k"].tokens+o.keys["k"].leased, "order %v", order)
+	}
+}

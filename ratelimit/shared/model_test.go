@@ -168,6 +168,10 @@ func (m *model) use(n *modelNode, k *leasedKey, tokens int64) {
 	u.aboveLimit = max(0, u.aboveLimit-perSecond*(m.now-u.usedAt).Seconds()) + float64(tokens)
 	u.usedAt = m.now
 	m.total += tokens
+	if k.isUsedUp() && m.chance(0.5) {
+		n.sequence++
+		m.send(n, request{incarnation: n.incarnation, sequence: n.sequence, key: k.key})
+	}
 	if u.aboveLimit > float64(m.config.Burst)+1e-3 {
 		m.t.Fatalf("after %v: key %s is %.2f tokens above the limit, with a burst of %d", m.now, k.key, u.aboveLimit, m.config.Burst)
 	}
