@@ -74,7 +74,8 @@ func (h *Host) missingGroupError(q *peer.Request) error {
 // A closedLogError matches ErrBusy, whose text would mislead.
 type closedLogError struct{ error }
 
-func (e closedLogError) Unwrap() []error { return []error{e.error, ErrBusy} }
+func (e closedLogError) Unwrap() []error  { return []error{e.error, ErrBusy} }
+func (e closedLogError) IsOutcomeOfCall() {}
 
 // askForData is raftguard.Queries.Data.
 func (r *replica) askForData(ctx context.Context, node, group string) raftguard.Data {
