@@ -10,7 +10,7 @@ import (
 )
 
 // A guard refuses the writes that the nodes cannot finish in time, so that the others still succeed in an
-// overload. Give each node one guard for all its writes. docs/resilience.md explains the settings.
+// overload. Give each node one guard for all its writes. docs/overload.md explains the settings.
 func Example_overload() {
 	nodes, _, stop := startThree()
 	defer stop()

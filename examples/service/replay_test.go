@@ -14,7 +14,7 @@ import (
 // have a command on both sides of each limit, and use no constants of the program. Add records for a
 // new version, but never edit one that is deployed.
 
-const changedRule = `an old command has a new effect: see "Change the state machine" in Parley's docs/raft-operations.md`
+const changedRule = `an old command has a new effect: see "Change the state machine" in Parley's docs/state-machines.md`
 
 // A record is a command with the result that its client has got.
 type record struct{ command, result string }

@@ -1,4 +1,4 @@
-// Package overload checks the promise of docs/guarantees.md on overload.
+// Package overload checks the promise of docs/overload.md.
 //
 // A cell is one guard or guarded store with a capacity, a load, a timeout and a kind of callers. It
 // runs in virtual time, and its callers do not wait for each other. The load is above the capacity for
