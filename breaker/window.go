@@ -2,8 +2,9 @@ package breaker
 
 // A result is what a breaker knows about a call that has ended.
 type result struct {
-	outcome Outcome
-	slow    bool // took longer than Config.SlowAfter
+	outcome  Outcome
+	slow     bool // took longer than Config.SlowAfter
+	repeated bool // another attempt of the request has failed before
 }
 
 // counts are the numbers of calls, failures and slow calls in a window.

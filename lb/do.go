@@ -17,6 +17,7 @@ import (
 // The error is that of f, or ErrNoBackends. [Pick.Done] says which errors count as
 // failures. Do uses ctx to tell whether the caller has cancelled the call.
 func Do[T any](ctx context.Context, b *Balancer, r Request, f func(ctx context.Context, backend Backend) (T, error)) (T, error) {
+	ctx = triedAttempt{r.Tried, b}.addTo(ctx)
 	var refusal error
 	for {
 		pick, err := b.Pick(r)

@@ -14,6 +14,7 @@ import (
 // reused connection breaks, http.Transport sends some requests again, and returns only the error of
 // the second dial.
 type sendTrace struct {
+	triedAttempt
 	hooks      httptrace.ClientTrace
 	connecting atomic.Bool
 	wroteKey   atomic.Bool // an idempotency key, which another backend may not know
@@ -30,6 +31,8 @@ func (t *sendTrace) attach(ctx context.Context, isFailover bool) context.Context
 		t.hooks.GetConn = func(string) { t.connecting.Store(true) }
 		t.hooks.GotConn = func(httptrace.GotConnInfo) { t.connecting.Store(false) }
 		ctx = context.WithValue(ctx, callerror.FailoverKey{}, t)
+	} else {
+		ctx = t.addTo(ctx)
 	}
 	return httptrace.WithClientTrace(ctx, &t.hooks)
 }

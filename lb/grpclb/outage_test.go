@@ -16,6 +16,7 @@ import (
 
 	"github.com/parley-go/parley/breaker"
 	"github.com/parley-go/parley/lb/grpclb"
+	"github.com/parley-go/parley/retry"
 )
 
 // A wrappedGuard hides the type of a guard, as tracing does.
@@ -93,4 +94,54 @@ func TestOneServerDoesNotOpenABreakerWithAWindow(t *testing.T) {
 		calls.Wait()
 		require.Zero(t, b.Stats().Opened)
 	})
+}
+
+func TestOnlyTheFirstFailureOfACallCounts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b, err := breaker.New(breaker.Config{Consecutive: 5})
+		require.NoError(t, err)
+		p := &pool{handle: func(context.Context, string) error { return status.Error(codes.Unavailable, "bad route") }}
+		retries := grpclb.RetryUnary(retry.Policy{}, func(string) bool { return true })
+		p.start(t, "robin", grpc.WithChainUnaryInterceptor(retries, grpclb.GuardUnary(b)))
+		for range 5 {
+			require.Equal(t, breaker.Closed, b.State())
+			_, _ = p.get(t.Context(), "")
+		}
+		require.Equal(t, breaker.Open, b.State())
+	})
+}
+
+// The servers b and c are backups, so they get only the retries.
+func TestRetriesOfBadCallsEjectNoServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var code atomic.Uint32
+		p := &pool{priority: map[string]int{"b": 1, "c": 1}, handle: func(context.Context, string) error {
+			return status.Error(codes.Code(code.Load()), "bad route")
+		}}
+		p.start(t, "parley", grpc.WithUnaryInterceptor(grpclb.RetryUnary(retry.Policy{}, func(string) bool { return true })))
+		for range 10 {
+			code.Store(uint32(codes.Unavailable))
+			_, err := p.get(t.Context(), "")
+			require.Error(t, err)
+			code.Store(uint32(codes.OK))
+			p.mustGet(t, t.Context())
+		}
+		require.Zero(t, p.balancer().Stats().Ejections)
+	})
+}
+
+func TestResourceExhaustedOfAHandlerLowersNoLimit(t *testing.T) {
+	for code, lowers := range map[codes.Code]bool{codes.ResourceExhausted: false, codes.Unavailable: true} {
+		synctest.Test(t, func(t *testing.T) {
+			a, err := breaker.NewAdaptive(breaker.AdaptiveConfig{Initial: 20})
+			require.NoError(t, err)
+			for range 100 {
+				_, _ = grpclb.GuardUnaryServer(a)(t.Context(), nil, new(grpc.UnaryServerInfo), func(context.Context, any) (any, error) {
+					time.Sleep(10 * time.Millisecond)
+					return nil, status.Error(code, "refused")
+				})
+			}
+			require.Equal(t, lowers, a.Stats().Limit < 20, code)
+		})
+	}
 }
