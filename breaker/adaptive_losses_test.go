@@ -97,3 +97,11 @@ func TestUnusedLimitReturnsToInitial(t *testing.T) {
 		})
 	}
 }
+
+// No caller waits for a quarter of WaitFor.
+func TestCallersThatHangUpEarlyShortenTheWait(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := handlerTaking(newFixedAdaptive(t, 4, configWithMaxLatency()), 200*time.Millisecond) // 20 requests a second
+		require.Greater(t, sendRequests(h, 61, 20, 700*time.Millisecond), 320)
+	})
+}

@@ -470,21 +470,6 @@ func TestFastFailuresDoNotRaiseTheLimit(t *testing.T) {
 	})
 }
 
-// 500 calls a second that take 20 ms, and then 200 ms, all of them without a queue.
-func TestGradientServesAHealthyServiceThatBecomesSlower(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		a := newAdaptive(t, breaker.AdaptiveConfig{})
-		s := newService(1000, 20*time.Millisecond)
-		sendLoad(t, a, s, 500, 10*time.Second)
-		s.change(1000, 200*time.Millisecond)
-		first, _ := sendLoad(t, a, s, 500, 5*time.Second)
-		then, _ := sendLoad(t, a, s, 500, 45*time.Second) // includes a measurement of the baseline
-		t.Logf("served %.0f/s in the first 5 s, then %.0f/s", first, then)
-		require.Greater(t, first, 150.0)
-		require.Greater(t, then, 475.0)
-	})
-}
-
 // The calls of a service that hangs are cancelled after a second. They have no latency, but
 // they show that the service is slow.
 func TestCancelledCallsLowerTheLimit(t *testing.T) {

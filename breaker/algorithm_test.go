@@ -150,3 +150,32 @@ func TestMaxLatencyLowersTheLimitWhateverTheBaselineIs(t *testing.T) {
 		require.InDelta(t, min(want, 100), c.nextLimit(100, idle), 0.01, "unless callers give up")
 	}
 }
+
+func TestOnlyAnUncertainMeanProlongsAWindow(t *testing.T) {
+	for name, test := range map[string]struct {
+		change func(*sample)
+		want   bool
+	}{
+		"few mixed calls": {func(*sample) {}, true},
+		"a few losses":    {func(s *sample) { s.overloads = 5 }, true},
+		"many losses":     {func(s *sample) { s.overloads = 6 }, false},
+		"many calls":      {func(s *sample) { s.successes = 1000 }, false},
+		"similar calls":   {func(s *sample) { s.deviation = 0.9e6 }, false},
+		"a long window":   {func(s *sample) { s.length = 3 * time.Second }, false},
+	} {
+		s := sample{length: time.Second, latency: time.Millisecond, deviation: 3e6, successes: 40}
+		test.change(&s)
+		require.Equal(t, test.want, newGradient(t).needsMoreCalls(s), name)
+		require.False(t, AIMD{}.needsMoreCalls(s), name)
+	}
+}
+
+func TestSpreadCountsSlowCallsButNoStall(t *testing.T) {
+	var mixed, stalled spread
+	for i := range 500 {
+		mixed.record(time.Millisecond + time.Duration(i%10/9)*time.Second)
+		stalled.record(time.Millisecond + time.Duration(i/100%2)*time.Second)
+	}
+	require.InEpsilon(t, 0.3e9, mixed.deviation(), 0.1)
+	require.Zero(t, stalled.deviation())
+}

@@ -475,3 +475,36 @@ func TestFailureAfterTheDeadlineIsASignOfOverload(t *testing.T) {
 		require.EqualValues(t, 1, a.Stats().Overloads)
 	})
 }
+
+func TestMiddlewareLowersNoLimitAfter429(t *testing.T) {
+	for name, test := range map[string]struct {
+		status   int
+		classify func(any, error) breaker.Outcome
+		lowers   bool
+	}{
+		"429":               {status: http.StatusTooManyRequests},
+		"429 with Classify": {http.StatusTooManyRequests, func(any, error) breaker.Outcome { return breaker.Failure }, true},
+		"503":               {status: http.StatusServiceUnavailable, lowers: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			a := newAdaptive(t, breaker.AdaptiveConfig{Initial: 20, Classify: test.classify})
+			h := breaker.Middleware(a.For("tenant"), http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(test.status) }))
+			sendRequests(h, 100, 1, time.Second)
+			require.Equal(t, test.lowers, a.Stats().Limit < 20, name)
+		})
+	}
+}
+
+// The handler does not watch its context, and the queue is longer than the timeout.
+func TestBulkheadShedsLoadBehindATimeoutHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newBulkhead(t, breaker.BulkheadConfig{Concurrent: 4, Waiting: 1000}) // 40 requests a second
+		h := breaker.Middleware(b, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			time.Sleep(100 * time.Millisecond)
+			_, _ = io.WriteString(w, "ok")
+		}))
+		answered := sendRequests(http.TimeoutHandler(h, time.Second, ""), 119, 30, time.Minute)
+		time.Sleep(time.Second) // until the last handlers have returned
+		require.Greater(t, answered, 960, "80% of the capacity")
+	})
+}

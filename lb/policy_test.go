@@ -333,3 +333,35 @@ func TestEqualSeedsGiveEqualPicks(t *testing.T) {
 		require.Equal(t, run(), run(), "%v", policy)
 	}
 }
+
+// shareUnderLightLoad makes ten calls a second, one at a time, and returns the share of the backend "small".
+// Its calls take about 20 ms, and those of the others about othersLatency.
+func shareUnderLightLoad(t *testing.T, b *lb.Balancer, c *clock, othersLatency time.Duration) (share float64) {
+	const calls = 3000
+	random := rand.New(rand.NewPCG(1, 1))
+	for range calls {
+		p, latency := pick(t, b, lb.Request{}), othersLatency
+		if p.Backend().Name == "small" {
+			share += 1.0 / calls
+			latency = 20 * time.Millisecond
+		}
+		c.advance(time.Duration(float64(latency) * (0.5 + random.Float64())))
+		p.Done(nil)
+		c.advance(80 * time.Millisecond)
+	}
+	return share
+}
+
+func TestLatencyAwareFollowsWeightsUnderLightLoad(t *testing.T) {
+	c := newClock()
+	b := newBalancer(t, lb.Config{Seed: 1, Now: c.now}, lb.Backend{Name: "large", Weight: 95}, lb.Backend{Name: "small", Weight: 5})
+	require.InDelta(t, 0.05, shareUnderLightLoad(t, b, c, 20*time.Millisecond), 0.02)
+	require.Greater(t, shareUnderLightLoad(t, b, c, 200*time.Millisecond), 0.9, "a slow backend loses its calls despite its weight")
+}
+
+func TestLatencyAwareFollowsTheSlowStartUnderLightLoad(t *testing.T) {
+	c := newClock()
+	b := newBalancer(t, lb.Config{Seed: 1, Now: c.now, SlowStart: time.Hour}, backends(2)...)
+	require.NoError(t, b.Set(append(backends(2), lb.Backend{Name: "small"})...))
+	require.InDelta(t, 0.1/2.1, shareUnderLightLoad(t, b, c, 20*time.Millisecond), 0.02)
+}
