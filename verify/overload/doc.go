@@ -9,6 +9,11 @@
 //	SIM_SEED=365 SIM_SEEDS=1 go test ./overload -v -run Drawn
 //	go test ./overload -run Drawn -untuned    # beyond the promise
 //
+// The cells have capacities from 20 to 2,000 calls a second, loads from 1.1 times the capacity, timeouts
+// from 0.2 to 10 s, up to five guards for one bottleneck, and overloads of up to 15 minutes. After its
+// queue has filled, the guard gets 10 s or ten timeouts to settle. The shares are means over at least
+// 30 s, five timeouts and 1,000 calls.
+//
 // Capacities of 20 to 40 calls a second are drawn too, although the promise leaves them out. A long
 // search finds a few of those that get less than 80%.
 //
