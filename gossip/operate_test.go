@@ -364,3 +364,22 @@ func TestAMemberThatHasLeftReturnsWhileTheSeedIsDown(t *testing.T) {
 		require.Equal(t, []string{"b", "c", "d"}, names(b))
 	})
 }
+
+func TestViewsDropAForgottenMember(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, a := w.T(), startMembers(w, "a", "b")["a"]
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var sizes []int
+		for view := range a.Views(ctx, "") {
+			sizes = append(sizes, len(view))
+			if len(sizes) == 1 {
+				w.Crash("b")
+				time.Sleep(20 * time.Second)
+				require.NoError(t, a.Forget("b"))
+			}
+		}
+		require.Equal(t, []int{2, 1}, sizes)
+		require.False(t, a.HasQuorum())
+	})
+}
