@@ -33,7 +33,8 @@ type Store interface {
 //
 // The client may send q requests in w seconds. It has r requests left, which it may send
 // at once. t is how many seconds the bucket needs to gain r tokens. After a 429, t is
-// the number of seconds to wait.
+// the number of seconds to wait. Because q is rounded down, a small burst understates the limit:
+// 100 a minute with a burst of 1 gives q=1;w=1. With a burst of 100, it gives q=100;w=60.
 func Middleware(store Store, key func(*http.Request) string, next http.Handler) http.Handler {
 	return MiddlewareFunc(func(r *http.Request) (Decision, error) {
 		return store.Take(r.Context(), key(r), 1)

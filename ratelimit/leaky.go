@@ -17,7 +17,8 @@ type LeakyConfig struct {
 
 // A Leaky is a leaky bucket that works as a queue. Events leave it one by one, evenly
 // spaced at the limit. Callers that come faster wait in order, and are denied if the
-// queue is full. Use it in front of a resource that cannot take bursts. All methods are
+// queue is full. Use it in front of a resource that cannot take bursts. After a pause of
+// the process, however, all callers that are due leave together. All methods are
 // safe for concurrent use, and there is nothing to close.
 type Leaky struct {
 	limiter *Limiter

@@ -20,8 +20,8 @@ type WindowConfig struct {
 // A Window is a sliding-window counter. It never allows more events than its limit in
 // any period, wherever the period begins. Use it for contracts such as "at most 1,000
 // requests in an hour": a Limiter would allow up to burst events more. If all events of
-// a period happen at once, the next ones are allowed a period later. All methods are
-// safe for concurrent use, and there is nothing to close.
+// a period happen at once, the next ones are allowed up to a period and a slot later, which
+// is 1.1 periods by default. All methods are safe for concurrent use, and there is nothing to close.
 type Window struct {
 	clock     clock
 	limit     Limit
