@@ -27,6 +27,6 @@ func (r *replica) checkRestored(index uint64) {
 	r.divergence.unread = ""
 	if r.machine.unread {
 		r.divergence.unread = fmt.Sprintf("%s (index %d)", text, index)
-		r.log.add(slog.LevelWarn, text, slog.Uint64("index", index))
+		r.log.Add(slog.LevelWarn, text, slog.Uint64("index", index))
 	}
 }

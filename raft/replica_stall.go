@@ -96,7 +96,7 @@ func (r *replica) sampleBackgroundWork(now time.Duration) {
 	b.fetch.sample(now)
 	err := r.backgroundStall(now)
 	if err != nil && !b.warned {
-		r.log.add(slog.LevelWarn, "background work is stalled", slog.Any("error", err))
+		r.log.Add(slog.LevelWarn, "background work is stalled", slog.Any("error", err))
 	}
 	b.warned = err != nil
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/logqueue"
 	"github.com/parley-go/parley/raft/core"
 )
 
@@ -40,7 +41,7 @@ func newRetention(t *testing.T, size int) *retention {
 	c, err := core.New(core.Config{ID: "a", Disk: 1, Voters: []string{"a", "b", "c"}, Heartbeat: 1, Election: 10}, state, 0)
 	require.NoError(t, err)
 	c.SnapshotSaved(SnapshotInfo{Index: 10, Term: 1})
-	return &retention{core: c, config: &Config{KeepEntries: 2, Election: 10}, log: &logQueue{}}
+	return &retention{core: c, config: &Config{KeepEntries: 2, Election: 10}, log: &logqueue.Queue{}}
 }
 
 func TestRetentionKeepsEntriesUntilAFollowerIsSilent(t *testing.T) {
@@ -84,7 +85,7 @@ func TestAHigherSnapshotBytesKeepsMoreButNotEverything(t *testing.T) {
 	kept := func(snapshotBytes int64, periods ...uint64) uint64 {
 		c, err := core.New(core.Config{ID: "a", Disk: 1, Voters: []string{"a", "b"}, Heartbeat: 1, Election: 10}, state, 0)
 		require.NoError(t, err)
-		r := &retention{core: c, config: &Config{SnapshotBytes: snapshotBytes, DisableKeepEntries: true, Election: 10}, log: &logQueue{}}
+		r := &retention{core: c, config: &Config{SnapshotBytes: snapshotBytes, DisableKeepEntries: true, Election: 10}, log: &logqueue.Queue{}}
 		r.hold(0, "b", 1)
 		var index uint64
 		for i := 0; index < state.Hard.Commit; i++ {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/internal/logqueue"
 )
 
 func TestWatchdogFindsWorkThatWaits(t *testing.T) {
@@ -28,7 +30,7 @@ func TestWatchdogFindsWorkThatWaits(t *testing.T) {
 			reason: "a snapshot has waited 3s for the state machine", applied: 9,
 		},
 	} {
-		w := watchdog{limit: 3 * time.Second, log: &logQueue{}}
+		w := watchdog{limit: 3 * time.Second, log: &logqueue.Queue{}}
 		for second := range uint64(3) {
 			require.Empty(t, w.observe(time.Duration(second)*time.Second, test.sample(second)), name)
 		}

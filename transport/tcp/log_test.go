@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -83,5 +85,47 @@ func TestLastingFailureIsOneWarningInTenMinutes(t *testing.T) {
 		synctest.Wait()
 		isDown = true
 		require.Equal(t, 1, warningsIn(time.Minute), "another outage")
+	})
+}
+
+func TestFailedDialIsRepeatedWhileTheLogBlocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var network pipeNetwork
+		c, log := newCluster(t, plain), &blockedLog{opened: make(chan struct{})}
+		logger := slog.New(slog.NewTextHandler(log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+		a := c.join("a", network.attach("a", tcp.Config{Logger: logger}))
+		time.AfterFunc(time.Hour, func() { close(log.opened) })
+		start := time.Now()
+		c.setAddress("b", "b")
+		require.Error(t, call(t, a, "b"))
+		c.join("b", network.attach("b", tcp.Config{}))
+		time.Sleep(time.Minute)
+		require.NoError(t, call(t, a, "b"))
+		require.Less(t, time.Since(start), time.Hour)
+		require.NoError(t, a.Close())
+		require.Contains(t, log.text.String(), "dial failed", "Close waits for the logger")
+	})
+}
+
+func TestCertificatesAreReadWhileTheLogBlocks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, log := t.TempDir(), &blockedLog{opened: make(chan struct{})}
+		c, err := newCluster(t, mutualTLS).authority.Issue("a")
+		require.NoError(t, err)
+		for name, content := range map[string][]byte{"authority.crt": c.Authority, "node.crt": c.Certificate, "node.key": c.Key} {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
+		}
+		config, err := tcp.LoadTLS(dir, slog.New(slog.NewTextHandler(log, nil)))
+		require.NoError(t, err)
+		require.NoError(t, os.Remove(filepath.Join(dir, "node.key")))
+		start := time.Now()
+		for range 3 {
+			_, err = config.GetConfigForClient(nil)
+			require.NoError(t, err)
+		}
+		require.Equal(t, time.Second, time.Since(start))
+		close(log.opened)
+		synctest.Wait()
+		require.Contains(t, log.text.String(), "the old certificates stay in use")
 	})
 }
