@@ -235,3 +235,14 @@ func TestAHostOnWhichNoClientLooksIsRefused(t *testing.T) {
 		require.ErrorContains(t, err, "HostConfig.Service")
 	})
 }
+
+func TestConcurrentCallsOfCloseReturnInASimulation(t *testing.T) {
+	simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+		l := w.of(group[0])
+		w.acquire(l, "x")
+		closed := make(chan error)
+		go func() { closed <- l.Close() }()
+		require.NoError(t, l.Close())
+		require.NoError(t, <-closed)
+	})
+}
