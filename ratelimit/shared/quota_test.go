@@ -101,7 +101,8 @@ func TestOnlyAllowedCallsSpendAQuota(t *testing.T) {
 				rest -= n
 			}
 			require.GreaterOrEqual(t, rest, 0)
-			require.True(t, f.takeWithin(1500*time.Millisecond, size-1, rest), "%d tokens are left", rest)
+			// The tokens come back within a lease, and a denial from just before that lasts for another one.
+			require.True(t, f.takeWithin(2250*time.Millisecond, size-1, rest), "%d tokens are left", rest)
 			require.False(t, f.takeWithin(2*time.Second, 0, 1))
 		})
 	})
@@ -150,13 +151,15 @@ func TestDenialEndsWhenTheRestOfAGrantIsReturned(t *testing.T) {
 
 func TestDenialEndsWhenTheTokensOfACancelledCallAreReturned(t *testing.T) {
 	testFleet(t, 1, daily(10), 3, 3, func(t *testing.T, f *fleet) {
+		require.True(t, f.take(0, 1).Allowed)
+		require.False(t, f.takeWithin(2*time.Second, 2, 10), "an earlier denial was right")
 		ctx, cancel := context.WithTimeout(t.Context(), time.Microsecond)
 		defer cancel()
-		_, err := f.limiters[1].Take(ctx, "k", 10)
+		_, err := f.limiters[1].Take(ctx, "k", 9)
 		require.ErrorIs(t, err, context.DeadlineExceeded)
 		time.Sleep(10 * time.Millisecond)
-		require.False(t, f.take(2, 10).Allowed)
-		require.True(t, f.takeWithin(1250*time.Millisecond, 2, 10))
+		require.False(t, f.take(2, 9).Allowed)
+		require.True(t, f.takeWithin(1250*time.Millisecond, 2, 9))
 	})
 }
 
