@@ -8,6 +8,7 @@ import (
 	"io"
 	"strings"
 	"sync"
+	"unicode/utf8"
 
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/mem"
@@ -31,8 +32,11 @@ type boxOfficeState struct {
 	Cancelled int    `json:",omitempty"`
 }
 
-// checkCommand keeps commands out of the log that would stop a member.
+// checkCommand keeps commands out of the log that would stop a member, or that a snapshot would change.
 func (b *boxOffice) checkCommand(command []byte) error {
+	if !utf8.Valid(command) { // JSON would change the name of the user
+		return errors.New("the command is not valid UTF-8")
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	switch verb, _, _ := strings.Cut(string(command), " "); verb {

@@ -1,8 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"io"
 	"maps"
 	"sync"
@@ -30,16 +32,30 @@ func (p put) encode() []byte {
 	return data
 }
 
+// decodePut refuses unknown fields, because a newer version would give the command another effect.
+func decodePut(data []byte) (p put, err error) {
+	if !json.Valid(data) { // a Decoder would ignore what follows the first value
+		return p, errors.New("the command is not valid JSON")
+	}
+	decoder := json.NewDecoder(bytes.NewReader(data))
+	decoder.DisallowUnknownFields()
+	err = decoder.Decode(&p)
+	return p, err
+}
+
 // checkCommand keeps commands out of the log for which Apply would fail.
-func checkCommand(data []byte) error { return json.Unmarshal(data, new(put)) }
+func checkCommand(data []byte) error {
+	_, err := decodePut(data)
+	return err
+}
 
 // Apply implements raft.StateMachine.
 func (s *store) Apply(commands []raft.Command) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, command := range commands {
-		var p put
-		if err := json.Unmarshal(command.Data, &p); err != nil {
+		p, err := decodePut(command.Data)
+		if err != nil {
 			return err
 		}
 		switch {
