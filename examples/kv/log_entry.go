@@ -16,7 +16,7 @@ import (
 // version, the time, and the fields of each update. Numbers are uvarints, and byte slices
 // follow their length.
 type logEntry struct {
-	Time    int64 // of the node that proposed the entry, as Unix time in milliseconds; above 0
+	Time    int64 // of the log, as the proposer estimated it, in milliseconds; above 0
 	Updates []update
 }
 
