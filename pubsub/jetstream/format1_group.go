@@ -76,7 +76,7 @@ func (b *Broker) openPartition(ctx context.Context, p partition, lease time.Dura
 }
 
 func (b *Broker) partitionInfo(ctx context.Context, p partition) (info js.ConsumerInfo, err error) {
-	err = b.query(ctx, "CONSUMER.INFO."+p.path(), nil, &info)
+	err = b.queryLeader(ctx, "CONSUMER.INFO."+p.path(), nil, &info)
 	return info, err
 }
 

@@ -105,7 +105,7 @@ func (g *storedGroup) countDeadLetters(ctx context.Context) (int, error) {
 		State js.StreamState
 		Total int // the subjects that match the filter, each with one record
 	}
-	err := g.broker.query(ctx, "STREAM.INFO."+g.stream, fields{"subjects_filter": g.subject(redelivered, "*")}, &info)
+	err := g.broker.queryLeader(ctx, "STREAM.INFO."+g.stream, fields{"subjects_filter": g.subject(redelivered, "*")}, &info)
 	return max(int(info.State.Msgs)-info.Total, 0), err
 }
 

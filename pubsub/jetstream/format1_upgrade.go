@@ -144,7 +144,7 @@ func (p *progress) holdIfPending(offset uint64, c *js.ConsumerInfo) {
 // firstUnsettled also looks at the subjects that have no consumer, whose messages release 2 never delivered.
 func (p *progress) firstUnsettled(ctx context.Context, consumers map[string]*js.ConsumerInfo) (uint64, error) {
 	var info js.StreamInfo
-	if err := p.broker.query(ctx, "STREAM.INFO."+p.messages.name, fields{"subjects_filter": ">"}, &info); err != nil {
+	if err := p.broker.queryLeader(ctx, "STREAM.INFO."+p.messages.name, fields{"subjects_filter": ">"}, &info); err != nil {
 		return 0, err
 	}
 	if len(info.State.Subjects) == 0 || len(info.State.Subjects) > 2*maxPartitions {

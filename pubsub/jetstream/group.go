@@ -61,10 +61,15 @@ func (g *storedGroup) reader(filter string) streamReader {
 }
 
 func (b *Broker) loadGroup(ctx context.Context, topic, name string) (*storedGroup, error) {
+	return b.loadGroupWith(ctx, topic, name, b.streamInfo)
+}
+
+// loadGroupWith loads a group with streamInfo or streamSettings.
+func (b *Broker) loadGroupWith(ctx context.Context, topic, name string, describe func(context.Context, string) (js.StreamInfo, error)) (*storedGroup, error) {
 	if err := errors.Join(pubsub.CheckName("topic", topic), pubsub.CheckName("group", name)); err != nil {
 		return nil, err
 	}
-	info, err := b.streamInfo(ctx, b.groupStream(topic, name))
+	info, err := describe(ctx, b.groupStream(topic, name))
 	if err != nil {
 		return nil, err
 	}
@@ -98,6 +103,9 @@ func (b *Broker) openGroup(ctx context.Context, topic string, group pubsub.Group
 	topicInfo, err := b.openTopic(ctx, topic)
 	if err != nil {
 		return nil, err
+	}
+	if isLeaderless(topicInfo.Cluster) { // the start depends on the bounds
+		return nil, fmt.Errorf("%w for topic %q", errNoLeader, topic)
 	}
 	start, err := b.resolveWithin(ctx, topicInfo, group.Start)
 	if err != nil {
@@ -141,7 +149,7 @@ func (b *Broker) resolveWithin(ctx context.Context, topic js.StreamInfo, positio
 // update changes some settings of the stream. It keeps the others, also those that nats.go does not know.
 func (g *storedGroup) update(ctx context.Context, changes fields) error {
 	var info struct{ Config map[string]json.RawMessage }
-	if err := g.broker.query(ctx, "STREAM.INFO."+g.stream, nil, &info); err != nil {
+	if err := g.broker.queryLeader(ctx, "STREAM.INFO."+g.stream, nil, &info); err != nil {
 		return err
 	}
 	var metadata map[string]string
@@ -172,7 +180,7 @@ func (g *storedGroup) purgeBefore(ctx context.Context, filter string, sequence u
 // part of the group may be left, so call DeleteGroup again.
 func (b *Broker) DeleteGroup(ctx context.Context, topic, group string) (err error) {
 	defer addCause(ctx, &err)
-	g, err := b.loadGroup(ctx, topic, group)
+	g, err := b.loadGroupWith(ctx, topic, group, b.streamSettings)
 	if err != nil {
 		return err
 	}

@@ -77,7 +77,7 @@ func (b *Broker) DeleteTopic(ctx context.Context, topic string) (err error) {
 	if err := pubsub.CheckName("topic", topic); err != nil {
 		return err
 	}
-	info, err := b.streamInfo(ctx, b.topicStream(topic))
+	info, err := b.streamSettings(ctx, b.topicStream(topic))
 	if err != nil {
 		return err
 	}
@@ -103,7 +103,7 @@ func (b *Broker) deleteGroups(ctx context.Context, topic string, matches func(*s
 	}
 	var groups []*storedGroup
 	for _, name := range all[topic] {
-		g, err := b.loadGroup(ctx, topic, name)
+		g, err := b.loadGroupWith(ctx, topic, name, b.streamSettings)
 		if ignore(pubsub.ErrNotFound, err) != nil {
 			return fmt.Errorf("group %q: %w", name, err)
 		}
