@@ -62,19 +62,20 @@ func (w *simWorld) grow() {
 	w.scheduleFault(w.plan.heartbeat, w.grow)
 }
 
-// startsOnceWithout reports whether the group starts exactly once although a node loses its disk.
+// startsOnceWithout reports whether the group starts exactly once although nodes lose their disks.
 // Before the first commit, another voter must have the first state. Afterwards, the first voters
 // that have no entry must be too few to elect a first leader, unless there is only one first voter.
-func (w *simWorld) startsOnceWithout(lost *simNode) bool {
+func (w *simWorld) startsOnceWithout(lost ...*simNode) bool {
 	voters := w.first.Membership.Voters
+	isLost := func(name string) bool { return slices.Contains(lost, w.byName(name)) }
 	if !w.history.hasCommitted() {
 		return slices.ContainsFunc(voters, func(name string) bool {
-			return name != lost.name && w.byName(name).disk().snap.Index == w.first.Index
+			return !isLost(name) && w.byName(name).disk().snap.Index == w.first.Index
 		})
 	}
 	empty := 0
 	for _, name := range voters {
-		if d := w.byName(name).disk(); name == lost.name || max(d.last(), d.snap.Index) <= w.first.Index {
+		if d := w.byName(name).disk(); isLost(name) || max(d.last(), d.snap.Index) <= w.first.Index {
 			empty++
 		}
 	}
