@@ -2,6 +2,7 @@ package replicate_test
 
 import (
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -153,6 +154,39 @@ func TestCombineKnowsNodesByStatusReplica(t *testing.T) {
 				c.EqualValues(4, n.Value())
 				c.Equal(2, n.Seen().Len())
 			}))
+		})
+	}
+}
+
+// A program may announce the argument of newValue, so that Combine on other nodes keeps that replica.
+func TestCombineKnowsNodesByTheArgumentOfNewValue(t *testing.T) {
+	for _, cutsValueID := range []bool{false, true} {
+		var running sync.Map
+		newValue := func(replica string) *crdt.GCounter {
+			announced := replica
+			if cutsValueID {
+				announced, _, _ = strings.Cut(replica, "~")
+			}
+			node, _, _ := strings.Cut(replica, "#")
+			running.Store(node, announced)
+			return crdt.NewGCounter(replica)
+		}
+		isGone := func(replica string) bool {
+			node, _, _ := strings.Cut(replica, "#")
+			announced, _ := running.Load(node)
+			return announced != replica
+		}
+		runCluster(t, sim.Config{}, newValue, func(c *cluster[*crdt.GCounter]) {
+			c.start("a", "b")
+			a, b := c.nodes["a"], c.nodes["b"]
+			c.NoError(b.Update(c.ctx, "n", increment))
+			c.NoError(b.Update(c.ctx, "other", increment))
+			c.NoError(b.Wait(c.ctx, 1))
+			c.False(isGone(b.Status().Replica))
+			c.NoError(a.Update(c.ctx, "n", func(n *crdt.GCounter) { n.Combine(isGone) }))
+			c.NoError(b.Update(c.ctx, "n", increment))
+			c.sleep(time.Second)
+			c.NoError(a.View(c.ctx, "n", func(n *crdt.GCounter) { c.EqualValues(2, n.Value()) }))
 		})
 	}
 }

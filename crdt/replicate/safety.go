@@ -9,7 +9,7 @@ package replicate
 // # Conditions
 //
 //   - The nodes use the same type, and trust each other. A Storage keeps what it has saved.
-//   - newValue uses the replica name that it gets.
+//   - newValue returns an empty state with the replica name that it gets.
 //   - A node that starts from a backup sets Config.Restored.
 //   - The random IDs of writers (46 bits), the IDs of values that are merged (42 bits) and the hashes
 //     of a comparison (63 bits) do not collide.
@@ -31,9 +31,10 @@ package replicate
 // # Departures from the paper
 //
 // A node has many values, and a program may merge them. Each value counts from 1, so newState adds an
-// ID from its name and generation to the replica name. Only the call that has the turn of a name makes
-// changes under that ID, on a state with all earlier ones. Nodes before v0.8.0 add no ID, so for their
-// changes invariant 2 holds only within one generation of one value.
+// ID from its name and generation to the replica name of the state that newValue has returned, before
+// any change. Only the call that has the turn of a name makes changes under that ID, on a state with all
+// earlier ones. Nodes before v0.8.0 add no ID, so for their changes
+// invariant 2 holds only within one generation of one value.
 // Tests: TestMergingTwoValuesLosesNothing, TestMergingACopyFromBeforeADeletionLosesNothing.
 //
 // A change is visible before it is durable. emptyOutbox saves before it sends, and serve flushes after
