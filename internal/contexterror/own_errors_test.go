@@ -38,7 +38,8 @@ func (e sessionError) Is(target error) bool {
 func ownCauses(err error) []error {
 	return []error{
 		fmt.Errorf("%w: %w", errSessionLost, err), fmt.Errorf("%w: %v", errSessionLost, err),
-		errors.Join(err, errSessionLost), sessionError{err},
+		errors.Join(err, errSessionLost),
+		sessionError{err},
 		quorum.NodeError{Err: sessionError{err}},
 	}
 }
