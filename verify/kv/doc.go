@@ -16,6 +16,7 @@
 //   - quorum_commands_test.go restores the backups of kv, and aborts a change of its nodes.
 //   - pipeline_test.go checks with porcupine that pipelined commands keep their order.
 //   - restart_test.go restarts servers under load, and allows no command to fail.
+//   - upgrade_test.go upgrades servers of the last release, and downgrades them again.
 //   - redis_test.go uses real Redis clients, badclients_test.go sends invalid requests
 //     and certificates, and demo_test.go runs the demos.
 //

@@ -6,6 +6,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -22,6 +23,8 @@ type command struct {
 	value        string // for SET and APPEND; no two commands have the same value
 	ifEqual      string // for SET IFEQ: the value that the key must have
 	expireMillis int    // for SET: the option PX; 0 for none
+
+	sent, answered time.Duration // since the start of the history; set by history.do
 }
 
 func (c command) args(key string) []string {
@@ -92,23 +95,46 @@ func keyModel() porcupine.Model {
 	}
 }
 
-// expiringKeyModel is keyModel for keys that are only set with PX. A value may expire
-// before any command, and then it has expired for all clients.
-func expiringKeyModel() porcupine.Model {
+// An expiringValue is the state of expiringKeyModel. Its zero value is a key that does not exist.
+type expiringValue struct {
+	value            string
+	earliest, latest time.Duration // of its expiry
+}
+
+// expiringKeyModel is keyModel for keys that are only set with PX. A value lives for its TTL, and
+// for at most maxDelay longer. Once it has expired, it has expired for all clients.
+func expiringKeyModel(maxDelay time.Duration) func() porcupine.Model {
 	model := porcupine.NondeterministicModel{
-		Init: func() []any { return []any{""} },
+		Init: func() []any { return []any{expiringValue{}} },
 		Step: func(state, input, output any) (newStates []any) {
-			for _, value := range []string{state.(string), ""} {
-				reply, newValue := execute(value, input.(command))
+			c := input.(command)
+			for _, v := range state.(expiringValue).statesDuring(c) {
+				reply, newValue := execute(v.value, c)
+				if newValue != v.value {
+					ttl := time.Duration(c.expireMillis) * time.Millisecond
+					const rounding = time.Millisecond
+					v = expiringValue{newValue, c.sent + ttl - rounding, c.answered + ttl + maxDelay}
+				}
 				if output == unknownOutcome || output == reply {
-					newStates = append(newStates, newValue)
+					newStates = append(newStates, v)
 				}
 			}
 			return newStates
 		},
 		DescribeOperation: func(input, output any) string { return fmt.Sprintf("%v -> %v", input, output) },
 	}
-	return model.ToModel()
+	return model.ToModel
+}
+
+// statesDuring returns what a command may find: the value, no value, or either.
+func (v expiringValue) statesDuring(c command) (states []expiringValue) {
+	if c.sent <= v.latest {
+		states = append(states, v)
+	}
+	if c.answered >= v.earliest {
+		states = append(states, expiringValue{})
+	}
+	return states
 }
 
 // A history records the commands of concurrent clients and the replies. It is linearizable
@@ -140,6 +166,8 @@ func (h *history) do(clientID int, c *client, s *server, key string, cmd command
 	default:
 		op.Output, op.Return = unknownOutcome, math.MaxInt64
 	}
+	cmd.sent, cmd.answered = time.Duration(op.Call), time.Duration(min(op.Return, math.MaxInt64/2)) // with room for a TTL
+	op.Input = cmd
 	h.add(key, op)
 	return op.Output.(string)
 }
@@ -182,7 +210,7 @@ var (
 	expiringValues = workload{
 		commands:        []string{"GET", "GET", "GET", "GET", "EXISTS", "SET", "SET NX", "SET XX", "SET GET"},
 		maxExpireMillis: 40,
-		model:           expiringKeyModel,
+		model:           expiringKeyModel(waitTimeout), // outages delay expiry; the simulation of examples/kv has tight bounds
 	}
 )
 
@@ -271,6 +299,20 @@ func requireLinearizable(t *testing.T, model porcupine.Model, key string, operat
 	require.NoError(t, porcupine.Visualize(model, info, f))
 	require.NoError(t, f.Close())
 	require.FailNow(t, fmt.Sprintf("%s: the %d commands are not linearizable (%v), see %s", key, len(operations), result, f.Name()))
+}
+
+func TestModelBoundsTheTimeOfExpiry(t *testing.T) {
+	const ms = time.Millisecond
+	set := command{name: "SET", value: "v", expireMillis: 100, answered: 10 * ms}
+	for at, allowed := range map[time.Duration][]string{90 * ms: {"v"}, 120 * ms: {"v", nullReply}, 140 * ms: {nullReply}} {
+		for _, reply := range []string{"v", nullReply} {
+			accepted := porcupine.CheckOperations(expiringKeyModel(20*ms)(), []porcupine.Operation{
+				{Input: set, Output: "OK", Call: 1, Return: 2},
+				{Input: command{name: "GET", sent: at, answered: at}, Output: reply, Call: 3, Return: 4},
+			})
+			require.Equal(t, slices.Contains(allowed, reply), accepted, "%s at %v", reply, at)
+		}
+	}
 }
 
 func TestModelRejectsWrongHistories(t *testing.T) {

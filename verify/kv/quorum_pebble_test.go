@@ -34,7 +34,7 @@ func TestQuorumOnPebbleIsLinearizableWhenServersAreKilled(t *testing.T) {
 		t.Helper()
 		require.Len(t, s.keys(t, "unused *"), 50)
 	}
-	g := startClients(t, c, workload{commands: []string{"GET", "GET", "EXISTS", "SET", "SET"}, maxExpireMillis: 40, model: expiringKeyModel})
+	g := startClients(t, c, workload{commands: []string{"GET", "GET", "EXISTS", "SET", "SET"}, maxExpireMillis: 40, model: expiringKeyModel(time.Millisecond)})
 	for _, fault := range []func(){
 		c.restartAll,
 		func() {
