@@ -43,6 +43,7 @@ search_seeds() {
 	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./service -run '^TestStockSurvivesFaults$'
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./regions -all
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./overload
+	SIM_SEEDS=500 go -C verify test -count=1 -timeout 2h ./ordinary
 	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500
 	go test -count=1 -timeout 1h ./pubsub/internal/group -group.seeds 10000
 	SIM_SEEDS=500 go -C pubsub/kafka test -count=1 -timeout 1h . -run '^Test(Churn|NoOwner|Memory)' -backlog 1000000
