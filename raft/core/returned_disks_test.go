@@ -87,3 +87,38 @@ func TestRegistriesKeepAMajorityOfTheDisksThatCount(t *testing.T) {
 	acknowledgeWithDisk(s, "b", diskOf("b"), s.LastIndex())
 	require.Equal(t, uint64(8), s.registeredDisk("c"), "with b, the others are a majority")
 }
+
+// The commit index of c ends at the registry with the wrong disk of b, and no node keeps a later one.
+func TestChangeWaitsForADiskThatHasReturned(t *testing.T) {
+	s := newScript(t)
+	s.doAll("set bytes 1\nnew a b c\nelect a\npropose a x\nrun 1s")
+	exchange := func(done func() bool) {
+		for i := 0; !done(); i++ {
+			require.Less(t, i, 40)
+			if i%8 == 0 {
+				s.do("heartbeat a")
+			}
+			s.doAll("deliver b->a 99\ndeliver a->b 99")
+		}
+	}
+	before := *s.node("b")
+	s.doAll("wipe b\npropose a y")
+	wrong := s.core("a").LastIndex() + 1
+	exchange(func() bool { return s.core("b").LastIndex() == wrong })
+	*s.node("b") = before
+	s.do("restart b")
+	exchange(func() bool { return s.core("b").LastIndex() > wrong })
+
+	s.doAll("reconfigure a b\ndeliver a->b 99\ndisk a manual\ndeliver b->a 99\ndrop to b")
+	for s.core("c").LastIndex() < wrong {
+		s.do("deliver a->c")
+	}
+	s.do("deliver c->a 99")
+	for s.core("c").LastIndex() < s.core("b").LastIndex() {
+		s.do("deliver a->c")
+	}
+	s.doAll("drop all\nheartbeat a\ndeliver to c\ndrop all")
+	require.Equal(t, wrong, s.core("c").commitIndex)
+	s.doAll("restart a\ndisk a auto\ncut b\nrun 5s\nheal\ncut a\nrun 5s\nheal\nrun 30s")
+	require.NotEqual(t, "none", s.leader())
+}
