@@ -19,41 +19,42 @@
 //
 //   - [Ring]: nodes join and leave, some are larger than others, and replicas have
 //     to be in different zones.
-//   - [Maglev]: balances requests over up to some thousand backends, faster and more
+//   - [Maglev]: balances requests over up to a few thousand backends, faster and more
 //     evenly than a Ring. It moves a few more keys than necessary.
 //   - [Jump]: numbered shards that are only added and removed at the end.
 //   - [Rendezvous]: about ten nodes.
 //   - [Modulo]: the number of nodes never changes.
 //   - [Range]: keys are scanned in order.
-//   - [Directory]: single keys are assigned by hand.
+//   - [Directory]: individual keys are assigned by hand.
 //
 // # Moving data and limiting load
 //
 //   - [Diff] and [DiffOwners] list the keys that have to move after a change.
-//   - [Plan] moves them while the store is in use, also with replicas.
+//   - [Plan] moves them while the store is in use, even with replicas.
 //   - [Bounded] limits how many calls a node gets, compared with the average.
 //   - [Spread] sends the requests for very popular keys to several nodes. [HotKeys]
 //     finds these keys.
-//   - [Ring.ShuffleShard] gives each customer its own combination of nodes, so that
-//     one customer cannot overload the nodes of all (shuffle sharding).
+//   - [Ring.ShuffleShard] gives each customer its own combination of nodes, so that one
+//     customer cannot overload everyone's nodes (shuffle sharding).
 //
 // # What to know
 //
-//   - All processes with the same nodes and the same Config agree on the owner of
-//     every key. The order in which nodes joined does not matter. Later versions
-//     of this module keep the owners.
+//   - All processes with the same nodes and the same Config agree on the owner of every
+//     key. The order in which nodes joined does not matter. Later versions of this module
+//     keep the same placement.
 //   - Shares are not exactly equal. With the default Config and 100 equal nodes,
 //     the busiest node has about 15% more keys than the average.
 //   - A Range and a Directory can be saved. For the other partitioners, save the nodes.
 //   - The package does not find out which nodes are alive, and does not copy data.
-//   - Clients that choose their own keys can choose them so that all belong to one
-//     node, because the hash is public. Bounded and Spread limit the damage.
+//   - Clients that choose their own keys can choose them so that all belong to one node,
+//     because the hash is public. Bounded and Spread limit the impact.
 //
 // # How a Ring places keys
 //
-// A key belongs to the nearest point of the ring in either direction, and its further
-// owners follow by distance. Other libraries take the next point clockwise, so they place
-// keys differently, even with the same hash function. Two half gaps vary less than one
-// whole gap: with 128 points for each node, the largest of 1,000 nodes has 1.20 to 1.25
-// times the average instead of 1.35 times, as if it had twice as many points.
+// A key belongs to the nearest point (virtual node) on the ring in either direction, and
+// its further owners follow by distance. Other libraries take the next point clockwise, so
+// they place keys differently, even with the same hash function. Here a point owns half of
+// the gap on each side, and two half gaps vary less than one whole gap: with 128 points per
+// node, the largest of 1,000 nodes has 1.20 to 1.25 times the average instead of 1.35
+// times, as if it had twice as many points.
 package ring

@@ -13,7 +13,7 @@
 //
 // # Choosing an implementation
 //
-//   - transport/tcp connects processes and machines, with mutual TLS.
+//   - transport/tcp connects processes and machines, with mutual TLS (mTLS).
 //   - transport/mem connects nodes within one process.
 //   - transport/sim simulates a network with faults, for tests.
 //
@@ -24,9 +24,10 @@
 //
 // # Metadata and interceptors
 //
-// A call can carry values beside its request, such as a trace context. The caller adds them
-// with [WithMetadata], and the handler reads them with [IncomingMetadata]. The deadline of
-// the caller travels by itself, and the handler's context ends when the caller's does.
+// A call can carry values alongside its request, such as a trace context. The caller adds
+// them with [WithMetadata], and the handler reads them with [IncomingMetadata]. The
+// caller's deadline propagates automatically, and the handler's context is cancelled when
+// the caller's is.
 //
 // [Intercept] runs a function around all calls that a node makes or handles, for example to
 // log, trace or authorize them.
@@ -37,9 +38,9 @@
 // which they were sent. There is no order between different services or senders, or between
 // messages and calls.
 //
-// Every queue is bounded. Send never waits, and returns [ErrOverflow] if its queue is full.
-// Call may wait for memory, as each implementation describes, before it returns that error.
-// A slow receiver delays only the messages to itself.
+// Every queue is bounded. Send never blocks, and returns [ErrOverflow] if its queue is
+// full. Call may wait for memory, as each implementation describes, before it returns that
+// error. A slow receiver delays only the messages to itself.
 //
 // # What to know
 //
@@ -49,7 +50,7 @@
 // A message may be lost, for example with its connection. Use a call if the sender has to
 // know.
 //
-// After [ErrUnreachable] the handler may have run. Repeat such a call only if the service is your
+// After [ErrUnreachable] the handler may have run. Retry such a call only if the service is your
 // own, and handling it twice does no harm.
 //
 // Split data of more than 64 KiB into several calls, so that a lost connection costs
@@ -57,20 +58,21 @@
 //
 // # Rules for implementations and wrappers
 //
-// The protocols rely on the comments of [Transport] and on these rules. They also apply to
-// interceptors, and to a proxy or a service mesh between the nodes.
+// The protocols rely on the documentation of [Transport] and on these rules. They also
+// apply to interceptors, and to a proxy or a service mesh between the nodes.
 //
-//  1. Never repeat a call that may have arrived, so turn off retries and hedging. The answer to a
+//  1. Never retry a call that may have arrived, so turn off retries and hedging. The answer to a
 //     second attempt can say that nothing has happened, and raft then applies a command twice.
-//  2. If a call has certainly not left this node, return an [ErrUnreachable] with a method
-//     NotSent() bool that returns true. Wrapping the error of a dial is not enough. Without the
-//     method, commands fail with raft.ErrUncertain from the crash of a leader until the next one is elected.
+//  2. If a call has certainly not left this node, return an [ErrUnreachable] with a method NotSent()
+//     bool that returns true. Wrapping a dial error is not enough. Without the method, commands fail
+//     with raft.ErrUncertain from the crash of a leader until the next one is elected.
 //  3. Pass the [Code] of a handler's error to the caller, and wrap errors with %w. Protocols use
 //     codes for answers such as "still loading".
 //  4. Deliver the messages of a node that has restarted, beginning with its first one.
 //  5. Continue if a handler ends its goroutine with runtime.Goexit, as a failed test does.
-//  6. Let small calls pass large ones, and do not queue the messages of one service behind those
-//     of another. Otherwise, on a slow link, raft and pbft replace their leader, and gossip joins late.
+//  6. Avoid head-of-line blocking: let small calls overtake large ones, and do not queue the messages
+//     of one service behind those of another. Otherwise, on a slow link, raft and pbft replace their
+//     leader, and gossip joins late.
 //  7. Do not shed the calls of a protocol in a Serve interceptor. To quorum and raft, such an error
 //     looks like the answer of an old release, so they do without newer features for a moment.
 //  8. Give a wrapper the method Unwrap() Transport. The check of service names, the discovery of

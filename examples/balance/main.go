@@ -1,16 +1,17 @@
 // Command balance shows how load balancing policies handle a server that has a problem.
 //
-// Three clients each send 400 calls a second to four servers. One of the servers first works, then
+// Three clients each send 400 calls per second to four servers. One of the servers first works, then
 // becomes slow, fails every call, stops answering, and finally works again. The clients differ in how
 // they choose a server:
 //
-//   - round-robin uses one server after the other;
+//   - round-robin uses each server in turn;
 //   - least-connections chooses the server with the fewest calls in flight. That helps with a slow
 //     server, but a server that fails immediately never has calls in flight, and gets the most calls;
 //   - latency-aware, the default of package lb, considers latency and failures as well. This client
-//     also ejects the server after repeated failures, and starts slowly once it has recovered.
+//     also ejects the server after repeated failures, and ramps its traffic up slowly once it has
+//     recovered.
 //
-// The program simulates the time, so it ends immediately and always prints the same result.
+// The program runs in virtual time, so it finishes immediately and always prints the same result.
 //
 //	go -C examples run ./balance
 package main

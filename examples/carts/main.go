@@ -1,7 +1,8 @@
 // Command carts shows what a conflict-free replicated data type (CRDT) is for.
 //
-// Ann and Ben share a shopping cart. Each phone has a copy, and so has a tablet in the kitchen.
-// Each of them can change the cart while offline. So the copies differ, and have to be merged later.
+// Ann and Ben share a shopping cart. Each phone has a copy, and so does a tablet in the kitchen.
+// Each of them can change the cart while offline. So the copies diverge, and have to be merged
+// later.
 //
 // If the latest copy won, Ben's bread would be lost because Ann changed her copy a second later. A
 // CRDT merges the changes instead. The cart is a crdt.ORSet, a set with one rule for conflicts: if

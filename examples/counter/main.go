@@ -1,9 +1,9 @@
-// Command counter is a number that several servers keep the same with Raft.
+// Command counter replicates a number across several servers with Raft.
 //
 //	go -C examples run ./counter  # starts three servers, adds one, and kills two
 //
 // To run the servers yourself, create their keys. Then start each with its address, the address of
-// its HTTP API, and the list of the first servers. Start those that join later without the list:
+// its HTTP API, and the list of initial servers. Start those that join later without the list:
 //
 //	counter keys 10.0.0.1:7000 10.0.0.2:7000 10.0.0.3:7000 10.0.0.4:7000
 //	counter serve 10.0.0.1:7000 10.0.0.1:80 10.0.0.1:7000 10.0.0.2:7000 10.0.0.3:7000
@@ -11,7 +11,7 @@
 //	curl 10.0.0.2           # prints the sum
 //	curl 10.0.0.1 -d servers="10.0.0.1:7000 10.0.0.2:7000 10.0.0.4:7000"  # replaces server 3 by 4
 //
-// Read counter.go first, then serve.go and api.go. They show each part of a Raft server. To begin
+// Read counter.go first, then serve.go and api.go. They show each part of a Raft server. To build
 // a service, copy ../service, which also has discovery, probes, metrics and a status page.
 package main
 

@@ -1,9 +1,10 @@
 // Command elections shows why a leader needs more than an election.
 //
-// Node c leads three nodes, and writes to a store. Then the network splits, but all nodes still reach
-// the store. A node cannot tell whether another one has failed or is disconnected. So with the classic
-// algorithms, bully and ring, each side has a leader. A lease needs a majority, and ends before the
-// next one begins. It also has a token, with which the store can refuse late writes.
+// Node c leads three nodes, and writes to a store. Then the network partitions, but all nodes still
+// reach the store. A node cannot tell whether another one has failed or is disconnected. So with the
+// classic algorithms, bully and ring, each side has a leader (split brain). A lease needs a majority,
+// and expires before the next one begins. It also has a fencing token, with which the store can reject
+// late writes.
 //
 //	go -C examples run ./elections
 package main

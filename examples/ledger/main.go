@@ -1,12 +1,13 @@
-// Command ledger shows four banks that keep one ledger with package pbft, although one of them lies.
+// Command ledger shows four banks that keep one ledger with package pbft, although one of them is
+// malicious.
 //
 //	go -C examples run ./ledger
 //
 // Each bank is a process with its own key and disk. The primary forges transfers and results, and
 // the others replace it. Later it is killed, and returns with an empty disk. The client checks
-// every receipt, and one again from a file when no bank runs any more.
+// every receipt, and verifies one again from a file after all banks have stopped.
 //
-// To begin a service, copy the state machine in ledger.go. The function serve in bank.go shows how
+// To build a service, copy the state machine in ledger.go. The function serve in bank.go shows how
 // to start a node on it.
 package main
 

@@ -1,17 +1,18 @@
 // Command resilience shows why calls to an unreliable server need more than retries.
 //
-// A server can handle 500 calls a second and gets 300. For a second it is down, and later it gets 1500 calls
-// a second. The program runs this four times, each time with one more protection:
+// A server can handle 500 calls per second and gets 300. For a second it is down, and later it gets
+// 1500 calls per second. The program runs this four times, each time with one more protection:
 //
-//   - Retries alone make it worse. In the overload, calls wait so long that their clients give up and
-//     retry. The server handles calls that no client waits for, even when the overload is over.
+//   - Retries alone make it worse (a retry storm). In the overload, calls wait so long that their
+//     clients give up and retry. The server handles calls that no client waits for, even when the
+//     overload is over.
 //
 //   - A retry budget allows one retry for every ten requests.
 //
 //   - A circuit breaker stops sending calls while most of them fail.
 //
-//   - An adaptive limit in the server rejects the calls that it cannot answer in time. It finds the
-//     limit itself, by measuring the latency.
+//   - An adaptive concurrency limit in the server rejects the calls that it cannot answer in time.
+//     It finds the limit itself, by measuring the latency.
 //
 // Read client.go, which has the protections. This file only starts the simulator, as a test would.
 // Time is simulated, so the same seed gives the same run:

@@ -1,6 +1,6 @@
-// Command service is the program to copy for a service of your own. It keeps the stock of a shop
-// on several nodes, with mutual TLS, discovery, a periodic job, probes, metrics, a status page,
-// load shedding, and a stop at SIGTERM that fails no request.
+// Command service is a template to copy for your own service. It keeps a shop's inventory on
+// several nodes, with mTLS, discovery, a periodic job, probes, metrics, a status page, load
+// shedding, and a graceful shutdown on SIGTERM that fails no request.
 //
 //	go -C examples run ./service demo   # three processes go through a rolling restart
 //

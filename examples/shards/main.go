@@ -1,5 +1,6 @@
-// Command shards is a key-value store whose data is larger than one machine. Its keys are divided among 20
-// Raft groups, the shards. A ring places three copies of each on five nodes, and any node takes any key.
+// Command shards is a key-value store whose data does not fit on one machine. Its keys are divided
+// among 20 Raft groups, the shards. A ring places three replicas of each across five nodes, and any
+// node accepts any key.
 //
 //	go -C examples run ./shards demo   # five processes lose one, and move its shards to a sixth
 //

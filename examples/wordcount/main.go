@@ -5,7 +5,7 @@
 //	go -C examples run ./wordcount /tmp/*.txt -top 0   # prints all counts of your own files
 //
 // Four workers do the tasks. Each is a process. One of them is killed and another is slow, so the
-// others do their tasks again. The result is the same as that of a loop over the whole text.
+// others rerun their tasks. The result is the same as that of a loop over the whole text.
 //
 // Read tasks.go first, then coordinator.go and worker.go.
 package main

@@ -17,6 +17,6 @@
 // Storage, if there is one. A Storage without files can use the name of the directory as
 // a key.
 //
-// The suite does not simulate crashes, full disks or damaged files. The tests of package
+// The suite does not simulate crashes, full disks or corrupt files. The tests of package
 // raft/wal show how to do that.
 package rafttest

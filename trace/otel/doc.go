@@ -14,8 +14,8 @@
 //
 // # Calls between nodes
 //
-// Transport adds a span to each call between two nodes, on both sides. So a trace goes on at the node
-// that handles the call:
+// Transport adds a span to each call between two nodes, on both sides. So a trace propagates to the
+// node that handles the call:
 //
 //	node, err := tcp.Listen("node-a", ":7946", config)
 //	...
@@ -23,8 +23,8 @@
 //
 // # Commands and messages
 //
-// Proposals adds a span to each Raft command. With Broker, a trace goes on in the handler that gets a
-// message, also in another process or after a restart:
+// Proposals adds a span to each Raft command. With Broker, a trace propagates to the handler that
+// gets a message, even in another process or after a restart:
 //
 //	result, err := tracing.Proposals("orders", raftNode).Propose(ctx, command)
 //	broker := tracing.Broker(log) // for producers and for consumers
@@ -34,8 +34,8 @@
 //
 // Only calls that belong to a trace have spans: the context must contain a span, for example from
 // otelhttp.NewHandler. So the messages that protocols send by themselves, such as heartbeats, are not
-// recorded. Baggage travels without a span, too. A span uses the TracerProvider of its parent, or the one
-// given to otel.SetTracerProvider if the parent is remote.
+// recorded. Baggage propagates without a span, too. A span uses the TracerProvider of its parent, or
+// the one given to otel.SetTracerProvider if the parent is remote.
 //
 // A span that fails has the attribute error.type: a transport.Code, "timeout", "rejected", "not_sent",
 // "panic" or "_OTHER".

@@ -21,8 +21,8 @@
 // A body has at most transport.DefaultMaxMessage bytes.
 //
 // While running handlers hold 256 MiB of requests, calls of more than 16 KiB wait. If none of these
-// handlers returns for 4 s, the calls start nevertheless, because the handlers may be waiting for
-// them. They get ErrOverflow instead if the 256 MiB belong to callers that have given up.
+// handlers returns for 4 s, the calls start anyway, because the handlers may be waiting for them.
+// They get ErrOverflow instead if the 256 MiB belong to callers that have given up.
 //
 // If a node closes and joins again under the same name, the messages that it sent before are
 // handled first.

@@ -1,9 +1,9 @@
-// Package sim tests services under network faults, in virtual time, and repeats a failure
-// from its seed.
+// Package sim tests services under network faults, in virtual time, and reproduces a
+// failure from its seed.
 //
-// A test runs several nodes in one process. Their network loses and delays messages as the
-// test demands, and a minute of time-outs takes milliseconds. Servers and clients run
-// unmodified, if they can be given a net.Listener and a function that dials:
+// A test runs several nodes in one process. Their network drops and delays messages as the
+// test demands, and a minute of timeouts takes milliseconds. Servers and clients run
+// unmodified, if they can be given a net.Listener and a dial function:
 //
 //	func TestShopSurvivesPartition(t *testing.T) {
 //		sim.Seeds(t, 100, func(t *testing.T, seed uint64) {
@@ -32,10 +32,10 @@
 //
 // # Faults
 //
-//   - [World.Partition] and [World.Cut] lose all messages between nodes.
-//   - [Link.Set] and [Config] lose, delay, duplicate and reorder some of them, and limit the
+//   - [World.Partition] and [World.Cut] drop all messages between nodes.
+//   - [Link.Set] and [Config] drop, delay, duplicate and reorder some of them, and limit the
 //     bandwidth.
-//   - [Uneven] gives each link its own delay and bandwidth, by the seed.
+//   - [Uneven] gives each link its own delay and bandwidth, chosen by the seed.
 //   - [World.Hold] delays messages until [World.Release].
 //   - [World.Crash] stops a node, and [World.Restart] starts it again.
 //   - [World.Pause] stops the network of a node until [World.Resume].
@@ -50,25 +50,26 @@
 // A machine has further faults:
 //
 //   - [World.SetDisk] fills or stalls the disk, [World.Wipe] empties it, and a crash loses what was
-//     not synced.
+//     not fsynced.
 //   - [World.SetClock] sets the clock, and [Transport.Now] reads it.
 //   - [World.SetDNS], [World.FailDNS] and [World.Renumber] change names and addresses.
 //
-// Package server/servertest draws all these faults at random for a service on package server.
+// Package server/servertest injects all these faults at random for a service on package server.
 //
 // # What the seed decides
 //
-// The same seed gives the same run, with any number of processors and with the race detector.
-// If a test fails, its log has the command that repeats the run. The seed decides what the
+// The same seed gives the same run, with any number of CPUs and with the race detector. If a
+// test fails, its log has the command that reproduces the run. The seed decides what the
 // network does, what [World.Rand] returns, and the random numbers that this library draws by
-// default. It does not decide what Go leaves open: which case of a select runs if several are
-// ready, which of two goroutines runs first if their timers fire at the same instant, and
-// what math/rand and crypto/rand return. [docs/simulation.md] shows how to avoid that.
+// default. It does not decide what Go leaves unspecified: which case of a select runs if
+// several are ready, which of two goroutines runs first if their timers fire at the same
+// instant, and what math/rand and crypto/rand return. [docs/simulation.md] shows how to avoid
+// that.
 //
 // # What to know
 //
-// A goroutine cannot be killed. Everything that a node runs should end with
-// [Transport.Context], so that a crash ends it. Computing takes no virtual time. Package os
+// A goroutine cannot be killed. Everything that a node runs should stop with
+// [Transport.Context], so that a crash stops it. CPU work takes no virtual time. Package os
 // uses the real disk, and time.Now is the same on all nodes.
 //
 // A test in a World must not wait for anything outside of it, such as the real network or
@@ -77,7 +78,7 @@
 // If a test reads without a lock what a handler wrote, the race detector reports a data race,
 // even if the test slept until the handler had finished. Call [World.Wait] before the read.
 //
-// In a test binary that imports this package, Go's own resolver looks up names, also outside
+// In a test binary that imports this package, Go's own resolver looks up names, even outside
 // of a World, as with GODEBUG=netdns=go.
 //
 // [docs/simulation.md]: https://github.com/parley-go/parley/blob/main/docs/simulation.md
