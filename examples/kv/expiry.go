@@ -33,6 +33,9 @@ import (
 // maxLead is the limit and the margin, in milliseconds. All nodes must have the same value.
 const maxLead = 1000
 
+// maxTimerLag is how long commands wait for the timer of another node, in milliseconds.
+const maxTimerLag = 100
+
 // stateVersion is raft.Config.Version. Nodes up to v0.8.0 have version 0, and estimates without a limit.
 const stateVersion = 1
 
@@ -100,6 +103,18 @@ func (m *stateMachine) newTimer(u update, old int64) int64 {
 	default: // after a jump of the time, EXPIRE GT can accept a shorter TTL
 		return max(timer, old)
 	}
+}
+
+// keptTimer returns item.timer after an update that has kept the time of expiry. A node that writes
+// a key long after it was due has no timer for it, or a late one. Its writes can make every deletion
+// fail, so the key then lives through its margin, and no command waits for it.
+func (m *stateMachine) keptTimer(it *item, proposedAt int64) int64 {
+	now := m.momentLocked()
+	ago := now.estimate - proposedAt + maxTimerLag
+	if it.isDue(moment{estimate: now.estimate - ago, uptime: now.uptime - ago}) {
+		return 0
+	}
+	return it.timer
 }
 
 // A moment is a reading of the two clocks that decide whether an item is due, in milliseconds.
@@ -180,7 +195,7 @@ type expirer struct {
 	hasOldNode atomic.Bool // a member had version 0 when all members last answered
 }
 
-// deleteDue returns when this node has applied the removal or the renewal of each key.
+// deleteDue returns when each key is removed, is renewed or has lost its timer on this node.
 func (e *expirer) deleteDue(ctx context.Context, due dueKeys) error {
 	for keys := range slices.Chunk(due.keys, maxBatchUpdates) {
 		for {

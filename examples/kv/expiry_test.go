@@ -6,9 +6,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 func TestLockFromARestartedNodeLivesForItsTTL(t *testing.T) {
@@ -91,6 +93,60 @@ func TestBusyKeyExpiresOnTime(t *testing.T) {
 		}
 		clients.Wait()
 		require.InDelta(t, 0.3, time.Since(began).Seconds(), 0.05)
+	})
+}
+
+// writeWhilePresent starts clients that write the key k until it has expired. If the pause is
+// the delay of a link, their writes leave no gap for a deletion.
+func (c *simulatedCluster) writeWhilePresent(clients *sync.WaitGroup, name string, pause time.Duration) {
+	for range 4 {
+		clients.Go(func() {
+			for reply := "+OK"; reply == "+OK"; {
+				reply = c.send(name, "SET k v XX KEEPTTL")
+			}
+		})
+		time.Sleep(pause)
+	}
+}
+
+func TestBusyKeyDoesNotShowItsMarginOnSlowLinks(t *testing.T) {
+	simulateCluster(t, 1, func(t *testing.T, c *simulatedCluster) {
+		leader, _ := c.roles()
+		c.setLinks(sim.Faults{Delay: sim.Constant(40 * time.Millisecond)})
+		require.Equal(t, "+OK", c.send(leader, "SET k v PX 1000"))
+		due := time.Now().Add(time.Second)
+		var clients sync.WaitGroup
+		defer clients.Wait()
+		for _, name := range simulatedNodes {
+			c.writeWhilePresent(&clients, name, 40*time.Millisecond)
+		}
+		time.Sleep(time.Until(due) + 10*time.Millisecond)
+		require.Equal(t, "$-1", c.send(leader, "GET k"))
+	})
+}
+
+func TestCommandsDoNotWaitForTheTimerOfARestartedNode(t *testing.T) {
+	simulateCluster(t, 1, func(t *testing.T, c *simulatedCluster) {
+		leader, followers := c.roles()
+		c.setLinks(sim.Faults{Delay: sim.Constant(10 * time.Millisecond)})
+		require.Equal(t, "+OK", c.send(leader, "SET k v EX 6"))
+		due := time.Now().Add(6 * time.Second)
+		time.Sleep(2 * time.Second)
+		c.restart(followers[0])
+		require.Equal(t, "+OK", c.send(followers[0], "SET other v")) // opens its sessions
+		time.Sleep(time.Until(due) - 200*time.Millisecond)
+		var clients sync.WaitGroup
+		c.writeWhilePresent(&clients, followers[0], 10*time.Millisecond)
+		time.Sleep(time.Until(due) + 20*time.Millisecond)
+		for _, command := range []string{"GET k", "SET k w XX KEEPTTL", "DBSIZE"} {
+			clients.Go(func() {
+				assert.NotRegexp(t, "^-", c.send(followers[1], "%s", command))
+				assert.Less(t, time.Since(due), 500*time.Millisecond, command)
+			})
+		}
+		time.Sleep(time.Until(due) + 1100*time.Millisecond)
+		assert.Equal(t, ":0", c.send(leader, "DEL k"))
+		clients.Wait()
 	})
 }
 
