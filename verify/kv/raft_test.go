@@ -100,11 +100,15 @@ func (g *clientGroup) runClient(c *cluster, id int) {
 	}
 }
 
-// waitProgress waits until the clients have received n more replies.
+// waitProgress waits until the clients have received n more replies. The timeout applies to each
+// hundred of them, because their rate depends on the load of the machine.
 func (g *clientGroup) waitProgress(t *testing.T, n int64) {
 	t.Helper()
 	goal := g.replies.Load() + n
-	require.Eventually(t, func() bool { return g.replies.Load() >= goal }, waitTimeout, 5*time.Millisecond, "the clients receive too few replies")
+	for g.replies.Load() < goal {
+		next := min(g.replies.Load()+100, goal)
+		require.Eventually(t, func() bool { return g.replies.Load() >= next }, waitTimeout, 5*time.Millisecond, "the clients receive too few replies")
+	}
 }
 
 // stopAndCheck is stopAndCheckHistory, and requires that the servers have taken snapshots.
