@@ -179,13 +179,14 @@ func TestCloseEndsCalls(t *testing.T) {
 	}
 }
 
-func TestAnEmptyValueIsNilOnAllNodes(t *testing.T) {
+func TestAnEmptyValueIsNilOnlyFromAnotherNode(t *testing.T) {
 	load := func(context.Context, string) ([]byte, error) { return []byte{}, nil }
 	runCluster(t, cache.Config{Load: load}, func(t *testing.T, c *cluster) {
 		for _, node := range c.nodes() {
 			item, err := node.Get(t.Context(), c.key)
 			require.NoError(t, err)
-			require.Nil(t, item.Value)
+			require.Empty(t, item.Value)
+			require.Equal(t, node != c.a, item.Value == nil)
 		}
 	})
 }
