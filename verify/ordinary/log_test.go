@@ -160,6 +160,7 @@ func (q *queue) restartLog() {
 	q.stopLog()
 	time.Sleep(oneOf(q.random, 0, time.Second, 3*time.Second))
 	q.startLog()
+	q.model.reportFailuresSince(q.closedAt.Add(-q.trip))
 	time.Sleep(lateDelivery) // until the consumers have connected again
 }
 
@@ -217,7 +218,8 @@ func (q *queue) checkDuplicate() {
 type job struct {
 	work, backoff    time.Duration
 	failures, failed int
-	due              time.Time
+	due, failedAt    time.Time
+	dueAtLog         time.Time // later than due if the log was down at the failure
 	running, settled bool
 }
 
@@ -242,6 +244,17 @@ func (d *deliveries) resume() {
 	d.resumedAt = time.Now()
 }
 
+// reportFailuresSince restarts their backoff, which counts from when the log learns of a failure.
+func (d *deliveries) reportFailuresSince(down time.Time) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, j := range d.jobs {
+		if j.failedAt.After(down) {
+			j.dueAtLog = time.Now().Add(j.backoff)
+		}
+	}
+}
+
 func (d *deliveries) handle(ctx context.Context, m pubsub.Message) error {
 	j := d.begin(m)
 	err := sleep(ctx, j.work)
@@ -255,6 +268,7 @@ func (d *deliveries) handle(ctx context.Context, m pubsub.Message) error {
 		return err
 	case j.failed < j.failures:
 		j.failed++
+		j.failedAt = time.Now()
 		j.due = time.Now().Add(j.backoff)
 		return retry.After(errors.New("not yet"), j.backoff)
 	}
@@ -285,5 +299,5 @@ func (d *deliveries) checkNoneIsLate() {
 }
 
 func (d *deliveries) delay(j *job) time.Duration {
-	return min(time.Since(j.due), time.Since(d.resumedAt))
+	return min(time.Since(j.due), time.Since(j.dueAtLog), time.Since(d.resumedAt))
 }
