@@ -1,6 +1,7 @@
 package jetstream_test
 
 import (
+	"context"
 	"encoding/json"
 	"strings"
 	"sync/atomic"
@@ -49,7 +50,6 @@ func TestBoundsOfALeaderlessReplicaDoNotCount(t *testing.T) {
 			}
 			return n
 		},
-		"ListTopics": func(t *testing.T, b *jetstream.Broker) int { return int(must(b.ListTopics(t.Context()))[0].Next - 1) },
 		"DiscardAll": func(t *testing.T, b *jetstream.Broker) int {
 			return must(b.DiscardAll(t.Context(), "orders", "billing"))
 		},
@@ -68,6 +68,30 @@ func TestBoundsOfALeaderlessReplicaDoNotCount(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestListTopicsWaitsForAnElectionButNotForALostMajority(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *server.Server) {
+		broker, loseLeader := connectThroughReplica(t, s)
+		for _, topic := range []string{"a", "b", "c"} {
+			must(broker.Append(t.Context(), topic, "", nil))
+		}
+		list := func() []pubsub.Topic {
+			ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second) // as package admin does
+			defer cancel()
+			topics, err := broker.ListTopics(ctx)
+			require.NoError(t, err)
+			require.Len(t, topics, 3)
+			return topics
+		}
+		healthy := list()
+		loseLeader(time.Hour)
+		for _, topic := range list() {
+			require.Contains(t, topic.Damage, "has no leader")
+		}
+		loseLeader(2 * time.Second)
+		require.Equal(t, healthy, list())
+	})
 }
 
 func TestNewGroupTakesItsStartFromTheLeader(t *testing.T) {

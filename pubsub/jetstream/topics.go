@@ -43,14 +43,22 @@ func (b *Broker) listStreams(ctx context.Context) (map[string][]string, error) {
 
 // ListTopics describes the topics with Config.Prefix, sorted by name. Topic.Damage says why this
 // package cannot use a stream.
+//
+// ListTopics waits for elections for a quarter of Config.Timeout in all. A topic that then has no
+// leader says so in Topic.Damage, and its offsets and size may be out of date.
 func (b *Broker) ListTopics(ctx context.Context) (topics []pubsub.Topic, err error) {
 	defer addCause(ctx, &err)
 	all, err := b.listStreams(ctx)
 	if err != nil {
 		return nil, err
 	}
+	pauses := 8 // for all topics together, so that those without a majority do not hide the others
 	for name, groups := range all {
-		info, err := b.streamInfo(ctx, b.topicStream(name))
+		info, err := b.streamSettings(ctx, b.topicStream(name))
+		for ; err == nil && isLeaderless(info.Cluster) && pauses > 0; pauses-- {
+			b.sleep(ctx, b.config.Timeout/32, nil)
+			info, err = b.streamSettings(ctx, b.topicStream(name))
+		}
 		s := info.State
 		t := pubsub.Topic{Name: name, First: pubsub.Offset(max(s.FirstSeq, 1)), Next: pubsub.Offset(s.LastSeq + 1), Bytes: int64(s.Bytes), Groups: groups}
 		switch {
@@ -62,6 +70,8 @@ func (b *Broker) ListTopics(ctx context.Context) (topics []pubsub.Topic, err err
 			t.Damage = err.Error()
 		case err != nil:
 			return nil, err
+		case isLeaderless(info.Cluster):
+			t.Damage = fmt.Sprintf("jetstream: stream %s has no leader, so its offsets may be out of date: check the NATS servers", info.Config.Name)
 		}
 		topics = append(topics, t)
 	}
