@@ -135,18 +135,20 @@ func TestDenialEndsWhenTokensAreReturned(t *testing.T) {
 	})
 }
 
-// The owner grants all that it has, which serves only the smaller of two callers.
+// The owner grants all that it has, which is too little for the last caller.
 func TestDenialEndsWhenTheRestOfAGrantIsReturned(t *testing.T) {
-	testFleet(t, 1, daily(10), 3, 3, func(t *testing.T, f *fleet) {
-		var calls sync.WaitGroup
-		for _, n := range []int{1, 1, 10} {
-			calls.Go(func() { assert.Equal(t, n == 1, f.take(1, n).Allowed) })
-			time.Sleep(time.Microsecond)
-		}
-		calls.Wait()
-		require.Equal(t, time.Second, f.take(2, 8).RetryAfter)
-		require.True(t, f.takeWithin(time.Second, 2, 8))
-	})
+	for rest, sizes := range map[int][]int{8: {1, 1, 10}, 5: {5, 10}} {
+		testFleet(t, 1, daily(10), 3, 3, func(t *testing.T, f *fleet) {
+			var calls sync.WaitGroup
+			for _, n := range sizes {
+				calls.Go(func() { assert.Equal(t, n < 10, f.take(1, n).Allowed) })
+				time.Sleep(time.Microsecond)
+			}
+			calls.Wait()
+			require.Equal(t, time.Second, f.take(2, rest).RetryAfter)
+			require.True(t, f.takeWithin(time.Second, 2, rest))
+		})
+	}
 }
 
 func TestDenialEndsWhenTheTokensOfACancelledCallAreReturned(t *testing.T) {
