@@ -26,8 +26,8 @@
 //
 // A call can carry values alongside its request, such as a trace context. The caller adds
 // them with [WithMetadata], and the handler reads them with [IncomingMetadata]. The
-// caller's deadline propagates automatically, and the handler's context is cancelled when
-// the caller's is.
+// caller's deadline propagates automatically, and the handler's context ends when
+// the caller's is cancelled or times out.
 //
 // [Intercept] runs a function around all calls that a node makes or handles, for example to
 // log, trace or authorize them.
