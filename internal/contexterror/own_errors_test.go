@@ -124,3 +124,13 @@ func TestOutcomeOfAnEarlierAttemptStaysHidden(t *testing.T) {
 		require.NotErrorIs(t, call(plainCall).cancelWith(cause), transport.ErrNoService)
 	})
 }
+
+func TestReasonForGivingUpIsHiddenOnlyBesideAnOutcome(t *testing.T) {
+	for _, reason := range []error{retry.ErrAttempts, retry.ErrElapsed, retry.ErrRetryAfter, retry.ErrBudget} {
+		for _, cause := range ownCauses(&retry.ExhaustedError{Last: raft.ErrDropped, Cause: reason}) {
+			require.NotErrorIs(t, call(plainCall).cancelWith(cause), reason)
+		}
+		withoutOutcome := &retry.ExhaustedError{Last: errSessionLost, Cause: reason}
+		require.ErrorIs(t, call(plainCall).cancelWith(withoutOutcome), reason)
+	}
+}
