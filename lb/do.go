@@ -17,7 +17,6 @@ import (
 // The error is that of f, or ErrNoBackends. [Pick.Done] says which errors count as
 // failures. Do uses ctx to tell whether the caller has cancelled the call.
 func Do[T any](ctx context.Context, b *Balancer, r Request, f func(ctx context.Context, backend Backend) (T, error)) (T, error) {
-	ctx = triedAttempt{r.Tried, b}.addTo(ctx)
 	var refusal error
 	for {
 		pick, err := b.Pick(r)
@@ -45,6 +44,10 @@ var errDidNotReturn = errors.New("lb: call did not return")
 
 // callBackend calls f and ends the pick, even if f panics.
 func callBackend[T any](ctx context.Context, pick *Pick, f func(ctx context.Context, backend Backend) (T, error)) (result T, err error) {
+	if pick.tried != nil {
+		attempt := &triedAttempt{tried: pick.tried, balancer: pick.backend.balancer}
+		ctx = attempt.addTo(ctx)
+	}
 	err = errDidNotReturn
 	defer func() { pick.end(ctx, err) }()
 	return f(ctx, pick.Backend())

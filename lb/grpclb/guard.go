@@ -21,7 +21,8 @@ import (
 // the last success, Config.Consecutive counts failures in a row as one. A window leaves them out only
 // while all of them come from one server. So a breaker without a window may stay closed while most calls
 // fail. One with a window opens at its FailureRate, and then also rejects calls that would have succeeded.
-// If a call has failed on a server of the balancer, its retries do not count towards Config.Consecutive.
+// If a call has failed on a server of the balancer, its retries on untried servers do not count
+// towards Config.Consecutive.
 //
 // If the guard rejects a call, the error matches breaker.ErrRejected, and its code is Unavailable.
 // The package documentation says which codes of other errors count as failures.

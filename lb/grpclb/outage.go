@@ -34,18 +34,23 @@ func setRoute(ctx context.Context, p *picker, server string) {
 }
 
 // A retryAfterFailure is an attempt that has begun after its request had failed on a server.
-type retryAfterFailure struct{}
+type retryAfterFailure struct {
+	chosen  *atomic.Pointer[route]
+	excused atomic.Bool
+}
 
-// FollowsFailure implements callerror.Attempt.
-func (retryAfterFailure) FollowsFailure() bool { return true }
+// ExcuseFailure implements callerror.Attempt. A call without a route has not used the balancer.
+func (r *retryAfterFailure) ExcuseFailure() bool {
+	return r.chosen.Load() != nil && !r.excused.Swap(true)
+}
 
 // watch returns the context for a call, and a function that converts its result for the guard.
 func (f *outageFilter) watch(ctx context.Context) (context.Context, func(error) error) {
-	// The balancer learns of a failure before the guard does, so ask before the call.
-	if pool, ok := ctx.Value(callerror.PoolKey{}).(callerror.Pool); ok && pool.HasFailed() {
-		ctx = context.WithValue(ctx, callerror.FailoverKey{}, retryAfterFailure{})
-	}
 	chosen := new(atomic.Pointer[route])
+	// The balancer learns of a failure before the guard does, so ask before the call.
+	if pool, ok := ctx.Value(callerror.PoolKey{}).(callerror.Pool); ok && pool.HasFailed() && pool.HasUntried() {
+		ctx = context.WithValue(ctx, callerror.FailoverKey{}, &retryAfterFailure{chosen: chosen})
+	}
 	return context.WithValue(ctx, routeKey{}, chosen), func(err error) error {
 		switch callerror.Of(ctx, err) {
 		case callerror.None:
