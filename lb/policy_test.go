@@ -365,3 +365,23 @@ func TestLatencyAwareFollowsTheSlowStartUnderLightLoad(t *testing.T) {
 	require.NoError(t, b.Set(append(backends(2), lb.Backend{Name: "small"})...))
 	require.InDelta(t, 0.1/2.1, shareUnderLightLoad(t, b, c, 20*time.Millisecond), 0.02)
 }
+
+func TestLatencyAwareAvoidsAFailingBackendDespiteItsWeight(t *testing.T) {
+	const calls = 3000
+	c := newClock()
+	b := newBalancer(t, lb.Config{Seed: 1, Now: c.now}, lb.Backend{Name: "large", Weight: 95}, lb.Backend{Name: "small", Weight: 5})
+	random := rand.New(rand.NewPCG(1, 1))
+	failures := 0
+	for range calls {
+		p := pick(t, b, lb.Request{})
+		c.advance(20 * time.Millisecond)
+		var err error
+		if p.Backend().Name == "large" && random.Float64() < 0.1 {
+			err = errBadRoute
+			failures++
+		}
+		p.Done(err)
+		c.advance(80 * time.Millisecond)
+	}
+	require.Less(t, failures, calls*3/100, "by weight alone, 9.5% would fail")
+}
