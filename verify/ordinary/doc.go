@@ -7,6 +7,7 @@
 //
 //	File              Situation                                 Model
 //	limit_test.go     limits for a second up to a day           one token bucket
+//	shared_test.go    the same limits on several nodes          one token bucket
 //	adaptive_test.go  fast and slow routes, periodic batches    a service without a guard
 //	tenant_test.go    one tenant above its quota                the quota without a guard
 //	route_test.go     one route that fails on all servers       a count of failed first attempts
