@@ -165,6 +165,20 @@ func TestDenialEndsWhenTheTokensOfACancelledCallAreReturned(t *testing.T) {
 	})
 }
 
+func TestLargerCallCountsOnAReturnAfterAShortDenial(t *testing.T) {
+	config := daily(100)
+	config.Limit = ratelimit.Per(2, time.Second)
+	testFleet(t, 1, config, 3, 3, func(t *testing.T, f *fleet) {
+		require.True(t, f.take(1, 5).Allowed)
+		require.True(t, f.take(1, 5).Allowed) // leases 30 more tokens
+		require.True(t, f.take(2, 60).Allowed)
+		require.False(t, f.take(2, 1).Allowed)
+		require.Equal(t, time.Second, f.take(2, 20).RetryAfter)
+		time.Sleep(time.Second)
+		require.True(t, f.take(2, 20).Allowed)
+	})
+}
+
 func TestSpentQuotaHasItsTrueRetryAfter(t *testing.T) {
 	testFleet(t, 1, daily(5), 3, 3, func(t *testing.T, f *fleet) {
 		require.True(t, f.take(1, 5).Allowed)
