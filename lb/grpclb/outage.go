@@ -48,7 +48,7 @@ func (r *retryAfterFailure) ExcuseFailure() bool {
 func (f *outageFilter) watch(ctx context.Context) (context.Context, func(error) error) {
 	chosen := new(atomic.Pointer[route])
 	// The balancer learns of a failure before the guard does, so ask before the call.
-	if pool, ok := ctx.Value(callerror.PoolKey{}).(callerror.Pool); ok && pool.HasFailed() && pool.HasUntried() {
+	if pool, ok := ctx.Value(callerror.PoolKey{}).(callerror.Pool); ok && pool.ExcusesRetry() {
 		ctx = context.WithValue(ctx, callerror.FailoverKey{}, &retryAfterFailure{chosen: chosen})
 	}
 	return context.WithValue(ctx, routeKey{}, chosen), func(err error) error {
