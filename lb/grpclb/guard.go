@@ -22,7 +22,7 @@ import (
 // while all of them come from one server. So a breaker without a window may stay closed while most calls
 // fail. One with a window opens at its FailureRate, and then also rejects calls that would have succeeded.
 // If a call has failed on a server of the balancer, its retries on untried servers do not count
-// towards Config.Consecutive.
+// towards Config.Consecutive: see lb.Tried.
 //
 // If the guard rejects a call, the error matches breaker.ErrRejected, and its code is Unavailable.
 // The package documentation says which codes of other errors count as failures.
