@@ -1,9 +1,10 @@
 package hashtree
 
 import (
+	"encoding/binary"
+
 	"github.com/cespare/xxhash/v2"
 
-	"github.com/parley-go/parley/internal/codec"
 	"github.com/parley-go/parley/ring"
 )
 
@@ -38,17 +39,25 @@ type Record struct {
 // NewEntry returns the entry of a record. Nodes of all releases compare their digests, and
 // Storages keep them, so the digest of a record must never change.
 func NewEntry(key string, r Record) Entry {
-	var buffer [128]byte
-	c, value := codec.Codec{Data: buffer[:0]}, xxhash.Sum64(r.Value)
-	codec.Bytes(&c, &key)
-	codec.Int(&c, &r.Time)
-	codec.Int(&c, &r.Logical)
-	codec.Int(&c, &r.Nonce)
-	codec.Bytes(&c, &r.Node)
-	codec.StrictBool(&c, &r.Deleted)
-	codec.Fixed(&c, &value)
-	if r.Expires != 0 {
-		codec.Int(&c, &r.Expires)
+	var deleted byte
+	if r.Deleted {
+		deleted = 1
 	}
-	return Entry{key, ring.Hash(key), xxhash.Sum64(c.Data), r.Time, r.Expires, r.Deleted}
+	b := make([]byte, 0, 128) // package codec would move it to the heap
+	b = appendString(b, key)
+	b = binary.AppendUvarint(b, uint64(r.Time))
+	b = binary.AppendUvarint(b, uint64(r.Logical))
+	b = binary.AppendUvarint(b, uint64(r.Nonce))
+	b = appendString(b, r.Node)
+	b = append(b, deleted)
+	b = binary.LittleEndian.AppendUint64(b, xxhash.Sum64(r.Value))
+	if r.Expires != 0 {
+		b = binary.AppendUvarint(b, uint64(r.Expires))
+	}
+	return Entry{key, ring.Hash(key), xxhash.Sum64(b), r.Time, r.Expires, r.Deleted}
+}
+
+func appendString(b []byte, s string) []byte {
+	b = binary.AppendUvarint(b, uint64(len(s)))
+	return append(b, s...)
 }
