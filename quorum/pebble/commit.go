@@ -22,15 +22,16 @@ type change struct {
 // because each one writes sums that depend on the previous one.
 type commitQueue struct {
 	running sync.Mutex // held during a commit; locked before Storage.inUse
+	spare   []change   // empty, with the memory of the last commit; guarded by running
 
-	mu   sync.Mutex
-	next *batch // guarded by mu
+	mu      sync.Mutex
+	next    *batch   // guarded by mu
+	changes []change // of next; guarded by mu
 }
 
 type batch struct {
-	changes []change
-	done    chan struct{}
-	err     error // valid when done is closed
+	done chan struct{}
+	err  error // valid when done is closed
 }
 
 // commit adds a change to the next batch and waits for its commit. The first writer of a batch
@@ -43,20 +44,30 @@ func (s *Storage) commit(c change) error {
 		q.next = &batch{done: make(chan struct{})}
 	}
 	b := q.next
-	b.changes = append(b.changes, c)
+	q.changes = append(q.changes, c)
 	q.mu.Unlock()
 	if first {
-		q.running.Lock()
-		runtime.Gosched() // lets the other writers that are ready share this sync
-		q.mu.Lock()
-		q.next = nil
-		q.mu.Unlock()
-		b.err = s.use(func() error { return s.write(b.changes) })
-		q.running.Unlock()
+		b.err = s.commitNext()
 		close(b.done)
 	}
 	<-b.done
 	return b.err
+}
+
+// commitNext waits for the commit in progress, and then writes all changes that have arrived.
+func (s *Storage) commitNext() error {
+	q := &s.commits
+	q.running.Lock()
+	defer q.running.Unlock()
+	runtime.Gosched() // lets the other writers that are ready share this sync
+	q.mu.Lock()
+	changes := q.changes
+	q.next, q.changes = nil, q.spare
+	q.mu.Unlock()
+	err := s.use(func() error { return s.write(changes) })
+	clear(changes)
+	q.spare = changes[:0]
+	return err
 }
 
 // write writes the changes, and their effect on the index, in one synced batch.
@@ -73,7 +84,7 @@ func (s *Storage) write(changes []change) error {
 		}
 	}
 	for bucket, sum := range buckets {
-		set(b, bucketKey(bucket), binary.BigEndian.AppendUint64(nil, sum))
+		set(b, bucketKey(bucket), binary.BigEndian.AppendUint64(make([]byte, 0, 8), sum))
 	}
 	set(b, []byte{totalsTag}, encodeTotals(totals))
 	_ = b.Merge([]byte{countTag}, encodeCount(1), nil) // see set

@@ -30,7 +30,7 @@ func recordKey(key string) []byte {
 	return append(append(make([]byte, 0, 1+len(key)), recordTag), key...)
 }
 
-func bucketKey(bucket uint16) []byte { return binary.BigEndian.AppendUint16([]byte{bucketTag}, bucket) }
+func bucketKey(bucket uint16) []byte { return []byte{bucketTag, byte(bucket >> 8), byte(bucket)} }
 
 // entryKey returns a key with hashTag or endTag.
 func entryKey(tag byte, number uint64, key string) []byte {
