@@ -27,7 +27,7 @@ var errHandOver = errors.New("quorum: some owners lack keys that this node no lo
 
 func (c *cleaner) clean(ctx context.Context) error {
 	s := c.state.load()
-	if err := c.records.waitForUpdates(ctx); err != nil {
+	if err := c.records.updates.waitForAll(ctx); err != nil {
 		return err
 	}
 	if _, err := c.state.apply(ctx, core.CleanStarted{Began: s}); err != nil {
@@ -181,7 +181,7 @@ func (c *cleaner) offer(ctx context.Context, v *placement.View, key string, reco
 // ask returns the answers of some owners of the view v.
 func (c *cleaner) ask(ctx context.Context, v *placement.View, owners placement.OwnerSet, q keyRequest) *tally {
 	r := c.newRound(q)
-	defer r.cancel()
+	defer r.timeout.cancel()
 	if r.view != v {
 		return newTally(v, v.GroupOf(q.key))
 	}

@@ -34,6 +34,11 @@ func finish(c *codec.Codec, parts ...message) error {
 	for _, part := range parts {
 		part(c)
 	}
+	return decodingError(c)
+}
+
+// decodingError returns nil if c has decoded all of its input.
+func decodingError(c *codec.Codec) error {
 	switch {
 	case c.IsNewer():
 		return fmt.Errorf("quorum: %w: format %d", ErrNewerFormat, c.Version)

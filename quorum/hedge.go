@@ -76,8 +76,8 @@ func (r *round) sendForDigests(owners placement.OwnerSet) {
 
 // waitForChosen reports whether the calls in progress reach the goal in time.
 func (r *round) waitForChosen(ctx context.Context, goal goal, delay time.Duration) bool {
-	late := time.NewTimer(delay)
-	defer late.Stop()
+	late := r.node.timers.start(delay)
+	defer r.node.timers.stop(late)
 	for r.pending != 0 {
 		select {
 		case a := <-r.answers:
@@ -111,7 +111,7 @@ func (r *round) matchDigests() {
 				continue
 			}
 			d.ack.record = record
-			r.add(d.owner, *d.ack, nil)
+			r.add(d.owner, d.ack, nil)
 		}
 		r.digests = waiting
 	}

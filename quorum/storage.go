@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"fmt"
 	"iter"
+
+	"github.com/parley-go/parley/internal/codec"
 )
 
 // Limits of keys and values, in bytes. They keep messages small, so that one does not
@@ -41,7 +43,9 @@ func (r Record) AppendBinary(b []byte) ([]byte, error) {
 	if err := r.Version.check(); err != nil {
 		return b, err
 	}
-	return appendEncoded(b, r.codeStored), nil
+	c := codec.Codec{Data: b}
+	r.codeStored(&c)
+	return c.Data, nil
 }
 
 // MarshalBinary returns the encoding of r, like AppendBinary.
@@ -51,7 +55,9 @@ func (r Record) MarshalBinary() ([]byte, error) { return r.AppendBinary(nil) }
 // fails with [ErrCorrupt] or [ErrNewerFormat], r is unchanged.
 func (r *Record) UnmarshalBinary(data []byte) error {
 	var decoded Record
-	err := decode(data, decoded.codeStored)
+	c := codec.Decoder(data)
+	decoded.codeStored(c)
+	err := decodingError(c)
 	if err == nil {
 		*r = decoded
 	}

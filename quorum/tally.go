@@ -2,6 +2,7 @@ package quorum
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/parley-go/parley/quorum/internal/core"
 	"github.com/parley-go/parley/quorum/internal/placement"
@@ -24,10 +25,19 @@ type tally struct {
 	acks     []ack // by owner; valid if the owner is in answered
 	errs     []error
 	answered placement.OwnerSet
+
+	ackBuffer [usualOwners]ack
+	errBuffer [usualOwners]error
 }
 
+// usualOwners is the number of owners for which a tally needs only one allocation.
+const usualOwners = 3
+
 func newTally(v *placement.View, g *placement.Group) *tally {
-	return &tally{view: v, Group: g, acks: make([]ack, len(g.Owners)), errs: make([]error, len(g.Owners))}
+	t, n := &tally{view: v, Group: g}, len(g.Owners)
+	t.acks = slices.Grow(t.ackBuffer[:0], n)[:n]
+	t.errs = slices.Grow(t.errBuffer[:0], n)[:n]
+	return t
 }
 
 // add records the answer or the error of an owner, and replaces an earlier one.

@@ -141,11 +141,14 @@ func (q *keyRequest) size() int { return len(q.key) + len(q.record.Value) }
 type batchRequest []*keyRequest
 
 func (b *batchRequest) code(c *codec.Codec) {
-	for i := range codec.Len(c, (*[]*keyRequest)(b), maxBatch) {
-		if c.Decoding {
-			(*b)[i] = &keyRequest{}
+	n := codec.Len(c, (*[]*keyRequest)(b), maxBatch)
+	if c.Decoding {
+		requests := make([]keyRequest, n)
+		for i := range requests {
+			(*b)[i] = &requests[i]
 		}
-		q := (*b)[i]
+	}
+	for _, q := range *b {
 		codec.Int(c, &q.kind)
 		c.Require(q.kind.fitsBatch())
 		q.code(c)
