@@ -64,7 +64,13 @@ type quorumData struct {
 	storage     diskStorage
 	backupName  string
 	backupMu    sync.Mutex
+	ballast     []byte // is never used; see ballastBytes
 }
+
+// ballastBytes makes the garbage collector run less often. Pebble keeps its data outside the heap,
+// which is therefore so small that a busy server would collect it about ten times a second. A higher
+// GOGC has the same effect, but also multiplies the memory of many clients or large values.
+const ballastBytes = 8 << 20
 
 type diskStorage interface {
 	quorum.Storage
@@ -78,6 +84,7 @@ func openQuorumData(c nodeConfig) (d *quorumData, err error) {
 		return nil, err
 	}
 	if d.engine == enginePebble {
+		d.ballast = make([]byte, ballastBytes)
 		d.backupName = backupArchive
 		d.storage, err = pebble.Open(filepath.Join(c.dir, quorumFolder), pebble.Config{Logger: c.log})
 	} else {
