@@ -110,7 +110,7 @@ func updatePage(path string, folders []string, p plan) error {
 		if old, ok := sections[folder]; ok && p.bench != "." {
 			sections[folder] = section.replaceTablesOf(old)
 		} else {
-			sections[folder] = section.String()
+			sections[folder] = section.withRequestedTablesOf(old)
 		}
 		if err := writePage(path, sections); err != nil {
 			return err

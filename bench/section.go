@@ -13,7 +13,13 @@ type section struct {
 	tables  string
 }
 
-const tableHead = "\n### "
+const (
+	tableHead     = "\n### "
+	separateFacts = "\nThis table was measured separately: "
+)
+
+// tablesOnRequest are skipped unless a variable of the environment asks for them.
+var tablesOnRequest = []string{"Aged", "AgedGroups"}
 
 func (s section) String() string {
 	text := s.method + "\n" + s.facts + "\n"
@@ -23,13 +29,27 @@ func (s section) String() string {
 	return text + s.tables
 }
 
+// withRequestedTablesOf returns the section, followed by those tablesOnRequest that only an earlier one
+// has. It drops a table without facts of its own, because the new facts do not describe it.
+func (s section) withRequestedTablesOf(earlier string) string {
+	parts := []string{s.String()}
+	for _, table := range strings.Split(earlier, tableHead)[1:] {
+		name, _, _ := strings.Cut(table, "\n")
+		measured := strings.Contains(s.tables, tableHead+name+"\n")
+		if !measured && slices.Contains(tablesOnRequest, name) && strings.Contains(table, separateFacts) {
+			parts = append(parts, table)
+		}
+	}
+	return strings.Join(parts, tableHead)
+}
+
 // replaceTablesOf puts the tables into the text of an earlier section. The facts follow each of them,
 // because those at the top describe the other tables.
 func (s section) replaceTablesOf(earlier string) string {
 	parts := strings.Split(earlier, tableHead)
 	for _, table := range strings.Split(s.tables, tableHead)[1:] {
 		name, _, _ := strings.Cut(table, "\n")
-		table += "\nThis table was measured separately: " + s.facts + "\n"
+		table += separateFacts + s.facts + "\n"
 		i := slices.IndexFunc(parts, func(part string) bool { return strings.HasPrefix(part, name+"\n") })
 		if i < 0 {
 			parts = append(parts, table)
