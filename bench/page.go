@@ -23,8 +23,9 @@ const introduction = `A program writes this page, and [performance](../docs/perf
 	go -C bench run . -o README.md ring lb
 	BENCH_NETWORK=1 go -C bench run . -o README.md -count 3 network    # only on request, as root
 	BENCH_JOB_RUNS=100000 go -C bench run . -o README.md -count 1 -bench Aged memory    # only on request
+	BENCH_AGED_GROUPS=1 go -C bench run . -o README.md -count 1 -bench AgedGroups raft    # only on request
 
-The program saves each section as soon as it is measured. The flag -count sets the number of runs, and -bench selects tables. With both -bench and -o, a section keeps its other tables. The machine is a virtual one that shares its processors, so a lead can change by half or more between two runs. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations and median latencies.
+The program saves each section as soon as it is measured. The flag -count sets the number of runs, and -bench selects tables. With both -bench and -o, a section keeps its other tables. A run of a whole section keeps the tables of the last two commands. The machine is a virtual one that shares its processors, so a lead can change by half or more between two runs. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations and median latencies.
 
 - The values are medians, and the best one of a row is **bold**.
 - The time beside a rate is the processor time for one operation, of clients and servers together.

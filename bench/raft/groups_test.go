@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/parley-go/parley/bench/internal/processor"
 )
@@ -21,6 +22,12 @@ const (
 	groupSegmentSize     = 1 << 20
 	groupSnapshotEntries = 10_000
 	groupKeepEntries     = 1000
+)
+
+const (
+	groupHosts       = 3
+	groupCommandSize = 200
+	groupRunTime     = 2 * time.Second
 )
 
 // A proposer has the method Propose of a cluster.
@@ -42,18 +49,73 @@ type groupStarter func(b *testing.B, dir string, count int) groups
 // callers propose commands of 200 bytes to the leaders of random groups. Heartbeats come every 100 ms, and
 // a group takes a snapshot after 10,000 entries. Parley and dragonboat have a log for each group. The
 // column dragonboat-shared has one Pebble log for all groups of a host, with the smallest preset of memory.
-// The memory is the live heap and the stacks of one host, before and after the load. It leaves out what
-// Pebble allocates outside of the heap.
+//
+// This table measures a start: with 10 or 100 groups, a run ends before the first snapshot. The memory is
+// the live heap and the stacks of one host while the logs are still empty. It leaves out what Pebble
+// allocates outside of the heap. The table AgedGroups has the memory and the rate of groups in use.
 func BenchmarkGroups(b *testing.B) {
 	counts := []int{1, 10, 100}
-	runTime := 2 * time.Second
+	runTime := groupRunTime
 	if testing.Short() {
 		counts = []int{2}
 		runTime = 10 * time.Millisecond
 	}
+	compareGroups(b, counts, func(b *testing.B, all groups, hostMiB func() float64) {
+		empty := hostMiB()
+		all.measureRate(b, runTime)
+		b.ReportMetric(empty, "MiB-empty")
+	})
+}
+
+// BenchmarkAgedGroups is like Groups, but each group first gets 10,000 to 20,000 commands. So the groups are
+// spread evenly between their first two snapshots. Parley keeps the log since the last snapshot in memory,
+// while dragonboat reads old entries from the disk. The memory again leaves out what Pebble allocates outside
+// of the heap. The benchmark runs only on request:
+//
+//	BENCH_AGED_GROUPS=1 go -C bench run . -o README.md -count 1 -bench AgedGroups raft
+func BenchmarkAgedGroups(b *testing.B) {
+	if os.Getenv("BENCH_AGED_GROUPS") == "" {
+		b.Skip("BENCH_AGED_GROUPS is not set")
+	}
+	compareGroups(b, []int{10, 100}, func(b *testing.B, all groups, hostMiB func() float64) {
+		step := groupSnapshotEntries / len(all)
+		for i, group := range all {
+			age(b, group, groupSnapshotEntries+i*step+step/2)
+		}
+		aged := hostMiB()
+		all.measureRate(b, groupRunTime)
+		b.ReportMetric(aged, "MiB-aged")
+	})
+}
+
+// age proposes a number of commands from many callers.
+func age(b *testing.B, group proposer, commands int) {
+	const callers = 250
+	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
+	defer cancel()
+	var running errgroup.Group
+	for caller := range callers {
+		running.Go(func() error {
+			for i := caller; i < commands; i += callers {
+				if err := group.Propose(ctx, make([]byte, groupCommandSize)); err != nil {
+					return err
+				}
+			}
+			return nil
+		})
+	}
+	require.NoError(b, running.Wait())
+}
+
+// compareGroups calls measure with new groups for each count and implementation.
+func compareGroups(b *testing.B, counts []int, measure func(b *testing.B, all groups, hostMiB func() float64)) {
 	for _, count := range counts {
 		run := func(name string, start groupStarter) {
-			b.Run(fmt.Sprintf("groups=%d/impl=%s", count, name), func(b *testing.B) { measureGroups(b, start, count, runTime) })
+			b.Run(fmt.Sprintf("groups=%d/impl=%s", count, name), func(b *testing.B) {
+				base := liveMiB()
+				all := startGroups(b, start, count)
+				measure(b, all, func() float64 { return (liveMiB() - base) / groupHosts })
+			})
 		}
 		run("parley", startParleyGroups)
 		run("dragonboat", dragonboatGroups(logForEachGroup))
@@ -61,32 +123,33 @@ func BenchmarkGroups(b *testing.B) {
 	}
 }
 
-func measureGroups(b *testing.B, start groupStarter, count int, runTime time.Duration) {
-	const size, callers, hosts = 200, 64, 3
+// startGroups returns when each group has applied a command.
+func startGroups(b *testing.B, start groupStarter, count int) groups {
 	dir, err := os.MkdirTemp(".", "disk") // os.TempDir may be in memory
 	require.NoError(b, err)
 	b.Cleanup(func() { os.RemoveAll(dir) })
-	base := liveMiB()
 	all := start(b, dir, count)
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
 	for _, group := range all {
 		require.NoError(b, group.Propose(ctx, []byte("first")))
 	}
-	idle := liveMiB()
-	proposeFor(b, all, runTime/10, size, callers) // warms up
+	return all
+}
+
+func (g groups) measureRate(b *testing.B, runTime time.Duration) {
+	const callers = 64
+	proposeFor(b, g, runTime/10, groupCommandSize, callers) // warms up
 	inTime := 0
 	cpu := processor.Time(b)
 	for b.Loop() {
-		_, applied := proposeFor(b, all, runTime, size, callers)
+		_, applied := proposeFor(b, g, runTime, groupCommandSize, callers)
 		inTime += applied
 	}
 	cpu = processor.Time(b) - cpu
 	b.ReportMetric(0, "ns/op")
 	b.ReportMetric(float64(inTime)/runTime.Seconds()/float64(b.N), "op/s")
 	b.ReportMetric(float64(cpu)/1e3/float64(inTime+b.N*callers), "cpu-µs/op")
-	b.ReportMetric((idle-base)/hosts, "MiB-idle")
-	b.ReportMetric((liveMiB()-base)/hosts, "MiB-loaded")
 }
 
 func liveMiB() float64 {
