@@ -14,6 +14,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/parley-go/parley/bench/kv/servers"
+	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/lease"
 )
 
@@ -79,7 +80,7 @@ func measureAged(b *testing.B, runs int) (running, restart float64) {
 // startParleyWithJob starts a server that runs the job for each command, and meanwhile proposes
 // the command commandsPerRun times.
 func startParleyWithJob(p process) (proposeFunc, error) {
-	s, err := startServer(p)
+	s, err := startServer(p, raft.Config{})
 	return func(command []byte) error {
 		var all errgroup.Group
 		all.SetLimit(1 + commandsInFlight)

@@ -23,10 +23,11 @@ func (parleyMachine) Snapshot() (func(io.Writer) error, error) {
 	return func(io.Writer) error { return nil }, nil
 }
 
-func startServer(p process) (*server.Server, error) {
+func startServer(p process, group raft.Config) (*server.Server, error) {
+	group.StateMachine = parleyMachine{}
 	config := server.Config{
 		Cluster: "memory", Name: fmt.Sprint(p.Position), Listen: p.Peers[p.Position], Seeds: p.Peers,
-		Dir: p.Dir, Plaintext: true, Raft: raft.Config{StateMachine: parleyMachine{}},
+		Dir: p.Dir, Plaintext: true, Raft: group,
 	}
 	for i := range p.Peers {
 		config.Voters = append(config.Voters, fmt.Sprint(i))
@@ -35,7 +36,16 @@ func startServer(p process) (*server.Server, error) {
 }
 
 func startParley(p process) (proposeFunc, error) {
-	s, err := startServer(p)
+	return startParleyWith(p, raft.Config{})
+}
+
+// startSmallParley has the settings of docs/deployment.md for a small state.
+func startSmallParley(p process) (proposeFunc, error) {
+	return startParleyWith(p, raft.Config{SnapshotBytes: 4 << 20, KeepEntries: 100})
+}
+
+func startParleyWith(p process, group raft.Config) (proposeFunc, error) {
+	s, err := startServer(p, group)
 	return func(command []byte) error {
 		_, err := s.Propose(context.Background(), command)
 		return err

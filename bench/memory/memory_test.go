@@ -13,6 +13,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
@@ -51,14 +52,21 @@ type implementation struct {
 // BenchmarkPeak sends 315 MiB of commands, but at most 115,000. That aims at the time before a snapshot,
 // when the log of Parley is longest. There are 64 clients, or 16 for commands of 1 MiB. Then the servers are killed
 // and started again. Each value is that of the server that has needed most.
+//
+// The column parley-small has the settings of docs/deployment.md for a small state: a SnapshotBytes of 4 MiB,
+// and a KeepEntries of 100. The lead is that of the defaults.
 func BenchmarkPeak(b *testing.B) {
 	b.Setenv("GOMEMLIMIT", "200MiB")
+	impls := []implementation{
+		{"parley", starter("parley"), put},
+		{"etcd", servers.StartEtcd, putNothing},
+		{"hashicorp", starter("hashicorp"), put},
+	}
+	if !testing.Short() { // a short run reaches neither of its limits
+		impls = slices.Insert(impls, 1, implementation{"parley-small", starter("parley-small"), put})
+	}
 	for _, kib := range []int{1, 16, 256, 1024} {
-		for _, impl := range []implementation{
-			{"parley", starter("parley"), put},
-			{"etcd", servers.StartEtcd, putNothing},
-			{"hashicorp", starter("hashicorp"), put},
-		} {
+		for _, impl := range impls {
 			b.Run(fmt.Sprintf("command=%dKiB/impl=%s", kib, impl.name), func(b *testing.B) {
 				var running, restart float64
 				for b.Loop() {

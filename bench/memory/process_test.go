@@ -51,6 +51,8 @@ func runServer(settings string) error {
 	}
 	start := startParley
 	switch p.Library {
+	case "parley-small":
+		start = startSmallParley
 	case "parley-job":
 		start = startParleyWithJob
 	case "hashicorp":
