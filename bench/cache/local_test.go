@@ -112,6 +112,10 @@ func loopKeys(i, _ uint64) uint64 { return i % 2500 }
 // BenchmarkMisses reads from a new cache that has room for 2,000 of 100,000 keys, or of 2,500 in the
 // loop. With a load of 0s, it times the first 200,000 reads. With a load of 100µs, it times 5,000 reads
 // that follow 50,000 others. That load keeps a processor busy, because a sleep cannot be so short.
+//
+// otter and groupcache call the load in the goroutine of the caller, so a load that ignores its context
+// holds that caller. Parley lets the caller leave, and enforces LoadTimeout. That is most of the difference
+// with a load of 0s.
 func BenchmarkMisses(b *testing.B) {
 	const realLoad = 100 * time.Microsecond
 	for _, row := range []missesRow{

@@ -55,6 +55,10 @@ type implementation struct {
 //
 // The column parley-small has the settings of docs/deployment.md for a small state: a SnapshotBytes of 4 MiB,
 // and a KeepEntries of 100. The lead is that of the defaults.
+//
+// For the peers, this table measures a start: a run ends before the first snapshot of hashicorp, and with
+// commands of 256 KiB or more before that of etcd. In one run with ten times as many commands of 1 MiB,
+// Parley needed 232 MiB and hashicorp 649.
 func BenchmarkPeak(b *testing.B) {
 	b.Setenv("GOMEMLIMIT", "200MiB")
 	impls := []implementation{

@@ -112,6 +112,9 @@ func fill(b *testing.B, log durableLog, messages int) {
 
 // BenchmarkReplay reads a topic without a group. For JetStream, the time includes creating and
 // deleting the consumer that such a read needs.
+//
+// This table measures the start of a read. With ten times as many messages, the lead over TCP is about 1.5
+// times as high.
 func BenchmarkReplay(b *testing.B) {
 	columns := []column{
 		{"parley", openParley},
