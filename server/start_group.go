@@ -31,7 +31,8 @@ const (
 //
 // The sizes suit many groups: the files of the log have 1 MiB, and KeepEntries is 1,000 by default, as far
 // as these entries fit into 8 MiB. Unless the state machine is a raft.DurableStateMachine, SnapshotEntries
-// is 10,000 by default, and SnapshotBytes 8 MiB. Raise both if the state is much larger.
+// is 10,000 by default, and SnapshotBytes 8 MiB. Raise both if the state is much larger. A durable machine
+// has the defaults of package raft, so plan at least 72 MiB of memory for its log, or set SnapshotBytes.
 //
 // Closing the node closes its log, and so does closing the server. The files stay, and keep the group from
 // beginning again on other nodes. To reuse the name for a new group, remove them on all nodes.
