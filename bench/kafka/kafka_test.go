@@ -66,7 +66,7 @@ func BenchmarkSlowHandlers(b *testing.B) {
 }
 
 // The handlers do nothing, so this is the price of tracking and committing each key. The topic has
-// 100,000 records.
+// 100,000 records. The row of commits measures a start: franz-go ends within its first 5 s, and commits once.
 func BenchmarkEmptyHandlers(b *testing.B) {
 	c := startCluster(b, 100_000)
 	run := func(name string, consume consumer) {
