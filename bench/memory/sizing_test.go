@@ -100,20 +100,21 @@ func TestSizingOfAnAddedGroup(t *testing.T) {
 	}
 }
 
+// The limits are a tenth above the figures of the manual.
 func TestSizingOfALargeState(t *testing.T) {
-	run := func(name string, config raft.Config) {
+	run := func(name string, plannedMiB float64, config raft.Config) {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { measureLargeState(t, config) })
+			synctest.Test(t, func(t *testing.T) { require.Less(t, measureLargeState(t, config), plannedMiB) })
 		})
 	}
-	run("defaults", raft.Config{})
-	run("KeepEntries", raft.Config{KeepEntries: 50_000})
-	run("all three", raft.Config{KeepEntries: 50_000, SnapshotBytes: 256 << 20, SnapshotEntries: 1_000_000})
+	run("defaults", 110, raft.Config{})
+	run("KeepEntries", 155, raft.Config{KeepEntries: 50_000})
+	run("all three", 365, raft.Config{KeepEntries: 50_000, SnapshotBytes: 256 << 20, SnapshotEntries: 1_000_000})
 }
 
 // measureLargeState watches a leader between its second and third snapshot, at 5,000 commands a second. At
 // each step, it checks whether the log still has what a follower would need after an absence.
-func measureLargeState(t *testing.T, config raft.Config) {
+func measureLargeState(t *testing.T, config raft.Config) (heapMiB float64) {
 	const (
 		stateBytes      = 1 << 30
 		step            = 100 * time.Millisecond
@@ -139,6 +140,7 @@ func measureLargeState(t *testing.T, config raft.Config) {
 	commands := steps * commandsPerStep
 	t.Logf("a snapshot every %d commands, or %d bytes for each; %.0f MiB; %d%% of the absences need a snapshot",
 		commands, stateBytes/commands, machine.grownMiB(), 100*tooShort/steps)
+	return machine.grownMiB()
 }
 
 // startAlone starts a group with one voter and a log on disk.

@@ -82,7 +82,7 @@ func (m *machine) apply(command []byte) uint64 {
 // BenchmarkPropose has callers on the leader, each of which waits for its command before it
 // proposes the next. The size is that of a command, in bytes. A run lasts half a second.
 //
-// This table measures a start: each run has a new group, and no implementation takes a snapshot. In runs of
+// This table measures a start: each run has a new group, and snapshots are switched off for all. In runs of
 // five seconds on disk, the lead is about 2 with 16 bytes and 64 callers, and Parley has no lead with 1 KiB
 // and 1,024 callers. The table Put of the section kv includes snapshots.
 func BenchmarkPropose(b *testing.B) {

@@ -10,7 +10,7 @@
 //
 // # Choosing between pebble and bolt
 //
-//   - With this package, the key index is on disk, too. Config.CacheBytes limits a node's memory,
+//   - With this package, the key index is on disk, too. Config.CacheBytes limits a node's caches,
 //     and startup reads no records. Writes are faster, and data is compressed.
 //   - Package bolt has one file and one dependency, reads faster, and repairs corrupt pages itself.
 //     A node on bolt keeps all keys in memory, and reads all records when it starts.
@@ -35,6 +35,7 @@
 //     set quorum.Config.Restored.
 //   - The node uses the index only if its Storage is, or embeds, a *Storage. A type that embeds
 //     one must not change keys or records.
+//   - If your program has a small Go heap, a higher GOGC makes a busy node faster.
 //   - The *.log files hold data. If all of them are missing, the node recovers from its peers.
 //
 // # Damage
