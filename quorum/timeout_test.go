@@ -39,13 +39,13 @@ func compareLazyTimeout(t *testing.T, use, end string) {
 		defer cancelChild()
 		got = child
 	}
-	time.Sleep(time.Second - 1)
+	time.Sleep(time.Second - time.Nanosecond)
 	switch end {
 	case "cancel":
 		cancel()
 		lazy.cancel()
 	case "deadline":
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		synctest.Wait()
 	case "parent":
 		closeParent(ErrClosed)
