@@ -33,6 +33,9 @@ func (t *lazyTimeout) Err() error {
 	return t.context().Err()
 }
 
+// String keeps package fmt from reading fields that other goroutines change.
+func (t *lazyTimeout) String() string { return "quorum.lazyTimeout" }
+
 // context returns the real context. If that has several reasons to end by the first call, its cause
 // is that of the parent, or else the deadline.
 func (t *lazyTimeout) context() context.Context {

@@ -2,6 +2,8 @@ package quorum
 
 import (
 	"context"
+	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -76,4 +78,13 @@ func TestPooledTimersAreNeitherEarlyNorLate(t *testing.T) {
 			timers.stop(timer)
 		}
 	})
+}
+
+// Debug logs and mocks print their arguments.
+func TestContextCanBePrintedWhileItEnds(t *testing.T) {
+	ctx := &lazyTimeout{parent: t.Context()}
+	var ending sync.WaitGroup
+	defer ending.Wait()
+	ending.Go(ctx.cancel)
+	require.Equal(t, "quorum.lazyTimeout", fmt.Sprint(ctx))
 }
