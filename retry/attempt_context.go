@@ -95,6 +95,9 @@ func (c *attemptContext) Deadline() (time.Time, bool) {
 	return deadline, ok
 }
 
+// String keeps package fmt from reading fields that other goroutines change.
+func (c *attemptContext) String() string { return "retry.attemptContext" }
+
 // TimeLeft implements overload.Attempt.
 func (c *attemptContext) TimeLeft() time.Duration {
 	return overload.Shorten(overload.TimeLeft(c.parent), c.end)

@@ -56,6 +56,9 @@ func (c *requestContext) Err() error {
 
 func (c *requestContext) Value(key any) any { return c.values.Value(key) }
 
+// String keeps package fmt from reading fields that other goroutines change.
+func (c *requestContext) String() string { return "mem.requestContext" }
+
 // AfterFunc saves a goroutine for each context that is derived from this one: package
 // context calls it if it exists.
 func (c *requestContext) AfterFunc(f func()) (stop func() bool) {

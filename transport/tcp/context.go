@@ -62,6 +62,9 @@ func (c *requestContext) Value(key any) any {
 	return stdContext.Value(key)
 }
 
+// String keeps package fmt from reading fields that other goroutines change.
+func (c *requestContext) String() string { return "tcp.requestContext" }
+
 // end ends the context and reports whether it had ended before.
 func (c *requestContext) end(cause error) (endedBefore bool) {
 	c.mu.Lock()
