@@ -64,6 +64,7 @@ func (s *Storage) commitNext() error {
 	changes := q.changes
 	q.next, q.changes = nil, q.spare
 	q.mu.Unlock()
+	q.spare = nil // the next batch owns it now, even if write panics
 	err := s.use(func() error { return s.write(changes) })
 	clear(changes)
 	q.spare = changes[:0]
