@@ -141,7 +141,13 @@ func TestDenialEndsWhenTheRestOfAGrantIsReturned(t *testing.T) {
 		testFleet(t, 1, daily(10), 3, 3, func(t *testing.T, f *fleet) {
 			var calls sync.WaitGroup
 			for _, n := range sizes {
-				calls.Go(func() { assert.Equal(t, n < 10, f.take(1, n).Allowed) })
+				// An answer wakes the callers in any order, and the largest could get all tokens.
+				ctx := delayedCaller{t.Context(), func() { time.Sleep(time.Duration(n) * time.Millisecond) }}
+				calls.Go(func() {
+					d, err := f.limiters[1].Take(ctx, "k", n)
+					assert.NoError(t, err)
+					assert.Equal(t, n < 10, d.Allowed)
+				})
 				time.Sleep(time.Microsecond)
 			}
 			calls.Wait()
