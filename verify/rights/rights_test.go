@@ -122,7 +122,13 @@ func readCachedKey(ctx context.Context, t *testing.T, member, other transport.Tr
 		return closing(t, must(cache.Start(cache.Config{Transport: node, Members: []string{"member"}, Load: load, TTL: time.Minute})))
 	}
 	start(member, nil)
-	_, err := start(other, errors.New("this node has no database")).Get(ctx, "key")
+	errNoDatabase := errors.New("this node has no database")
+	reader := start(other, errNoDatabase)
+	_, err := reader.Get(ctx, "key")
+	if errors.Is(err, errNoDatabase) { // a check of the member was denied before the read
+		require.Contains(t, reader.Stats().Unreachable["member"], `permission denied for node "other"`)
+		return transport.ErrDenied
+	}
 	return err
 }
 
