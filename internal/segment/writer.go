@@ -277,6 +277,17 @@ func (w *Writer) Extend(room int64) error {
 	return w.file.Sync()
 }
 
+// TryGrow makes this much room for records in the last segment. If the space cannot be allocated,
+// the segment keeps the room that it has.
+func (w *Writer) TryGrow(room int64) error {
+	size := w.end + room
+	if size <= w.size || w.file.Allocate(size) != nil {
+		return nil
+	}
+	w.size = size
+	return w.file.Sync()
+}
+
 func initFile(f disk.File, head []byte, size int64) error {
 	if err := f.Allocate(size); err != nil {
 		return err
