@@ -130,6 +130,34 @@ func TestGradientServesOneBatchAMinute(t *testing.T) {
 	require.Zero(t, s.refused)
 }
 
+// sendBatches returns how many calls were refused. Their latency varies by a tenth around the mean.
+func (s *healthyService) sendBatches(count, size int, mean, interval time.Duration) (refused int) {
+	s.refused = 0
+	for range count {
+		for range size {
+			s.call(time.Duration((0.9 + s.random.Float64()/5) * float64(mean)))
+		}
+		s.advance(interval)
+	}
+	return s.refused
+}
+
+func TestGradientServesBatchesThatGrowAndBecomeSlower(t *testing.T) {
+	for seed := range uint64(10) {
+		s := newHealthyService(t, seed)
+		s.sendBatches(20, 8, 80*time.Millisecond, 5*time.Second)
+		s.sendBatches(60, 40, 160*time.Millisecond, 5*time.Second) // the limit has to grow first
+		require.Zero(t, s.sendBatches(60, 40, 160*time.Millisecond, 5*time.Second), "seed %d", seed)
+	}
+}
+
+func TestGradientDoesNotHalveTheLimitAfterOneSlowBatchAmongRareOnes(t *testing.T) {
+	s := newHealthyService(t, 0)
+	s.sendBatches(10, 20, 200*time.Millisecond, time.Minute)
+	s.sendBatches(1, 20, 350*time.Millisecond, time.Minute)
+	require.Zero(t, s.sendBatches(10, 20, 200*time.Millisecond, time.Minute))
+}
+
 // 500 calls a second take 20 ms, and then 200 ms. With some seeds, the limit stays low until the baseline
 // is measured again, as the comment of Gradient says.
 func TestGradientServesAHealthyServiceThatBecomesSlower(t *testing.T) {
