@@ -10,7 +10,7 @@ import (
 
 // An endingLease is a lease with unused tokens that ends before the next tick of run.
 type endingLease struct {
-	key *leasedKey
+	key string // not the state, because findOrAdd can remove that and add a new one
 	at  time.Duration
 }
 
@@ -23,7 +23,7 @@ func (l *Limiter) returnLeases(now, minIdle time.Duration, s *shard) (ending []e
 		if n := k.returnUnused(now, minIdle); n > 0 {
 			l.endLease(s, k, n)
 		} else if k.held > 0 && k.expiresAt-now < l.tickInterval() {
-			ending = append(ending, endingLease{k, k.expiresAt})
+			ending = append(ending, endingLease{k.key, k.expiresAt})
 		}
 	}
 	return ending
@@ -37,12 +37,21 @@ func (l *Limiter) returnAtEnd(ending []endingLease) {
 		if wait.Sleep(l.ctx, e.at-l.now()) != nil {
 			return
 		}
-		s := l.shard(e.key.key)
-		s.mu.Lock()
-		if n := e.key.returnUnused(l.now(), l.config.Lease); n > 0 {
-			l.endLease(s, e.key, n)
-		}
-		s.mu.Unlock()
+		l.returnIfEnded(e.key)
+	}
+}
+
+// returnIfEnded gives back the tokens of a key whose lease has ended.
+func (l *Limiter) returnIfEnded(key string) {
+	s := l.shard(key)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	k := s.keys[key]
+	if k == nil {
+		return
+	}
+	if n := k.returnUnused(l.now(), l.config.Lease); n > 0 {
+		l.endLease(s, k, n)
 	}
 }
 
