@@ -16,7 +16,9 @@
 //     A node on bolt keeps all keys in memory, and reads all records when it starts.
 //
 // Nodes with either Storage work in one cluster. To change the Storage of a node, start it
-// with an empty one, and wait until it is ready before you change the next node.
+// with an empty one, and wait until it is ready before you change the next node. The node gets back
+// only what other owners have, so it can lose data with a W of 1. Keep the old Storage until you have
+// read your data.
 //
 // # What to know
 //
