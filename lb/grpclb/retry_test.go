@@ -2,6 +2,7 @@ package grpclb_test
 
 import (
 	"context"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -68,5 +69,67 @@ func TestPushbackOfOneServerDoesNotStopFailover(t *testing.T) {
 		for range 6 {
 			require.NotEqual(t, "a", p.mustGet(t, t.Context()))
 		}
+	})
+}
+
+// ejections returns the number of ejections of each server that has had any.
+func (p *pool) ejections() map[string]int {
+	counts := map[string]int{}
+	for server := range p.balancer().Backends() {
+		if server.Ejections > 0 {
+			counts[server.Name] = server.Ejections
+		}
+	}
+	return counts
+}
+
+// Server b hangs, and gets the retries of every tenth call to server a.
+func TestHangingServerThatGetsRetriesIsEjected(t *testing.T) {
+	for name, test := range map[string]struct {
+		priority map[string]int
+		attempts int
+	}{
+		"backup":                         {map[string]int{"b": 1, "c": 2}, 3},
+		"equal server with two attempts": {map[string]int{"c": 1}, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				var calls atomic.Int64
+				p := pool{priority: test.priority, handle: func(_ context.Context, server string) error {
+					time.Sleep(50 * time.Millisecond)
+					if server == "b" {
+						time.Sleep(time.Minute)
+					}
+					if server == "a" && calls.Add(1)%10 == 0 {
+						return status.Error(codes.Unavailable, "")
+					}
+					return nil
+				}}
+				policy := retry.Policy{Attempts: test.attempts, AttemptTimeout: time.Second}
+				p.start(t, "parley", grpc.WithUnaryInterceptor(grpclb.RetryUnary(policy, always)))
+				for i := 0; i < 1000 && len(p.ejections()) == 0; i++ {
+					_, _ = p.get(t.Context(), "")
+				}
+				require.Equal(t, map[string]int{"b": 1}, p.ejections())
+			})
+		})
+	}
+}
+
+func TestCallThatFailsEverywhereEjectsNoServer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := pool{priority: map[string]int{"b": 1, "c": 2}, handle: func(ctx context.Context, _ string) error {
+			if metadata.ValueFromIncomingContext(ctx, "bad") != nil {
+				return status.Error(codes.Unavailable, "")
+			}
+			return nil
+		}}
+		p.start(t, "parley", retryEverySecond())
+		for range 10 {
+			_, err := p.get(metadata.AppendToOutgoingContext(t.Context(), "bad", "yes"), "")
+			require.ErrorIs(t, err, retry.ErrAttempts)
+			p.mustGet(t, t.Context())
+		}
+		require.Empty(t, p.ejections())
 	})
 }
