@@ -41,6 +41,7 @@ func GuardUnary(g breaker.Guard) grpc.UnaryClientInterceptor {
 
 // GuardStream is GuardUnary for streams. A breaker.Breaker counts a success when the caller
 // receives the first message. For other guards, a stream is a running call until it ends.
+// Do not share a guard between long streams and unary calls: see Long streams in the package comment.
 func GuardStream(g breaker.Guard) grpc.StreamClientInterceptor {
 	var outage outageFilter
 	return func(ctx context.Context, desc *grpc.StreamDesc, conn *grpc.ClientConn, method string, open grpc.Streamer, options ...grpc.CallOption) (grpc.ClientStream, error) {
@@ -75,6 +76,9 @@ func GuardStream(g breaker.Guard) grpc.StreamClientInterceptor {
 // Rejected calls get the code Unavailable, so that clients try another server. Health checks are
 // always handled. A handler that mostly computes must begin with runtime.Gosched, as
 // breaker.Middleware describes.
+//
+// A breaker.Breaker misses most calls that hang until their caller's deadline, because gRPC cancels
+// them. It counts them if the handler has a shorter timeout of its own.
 func GuardUnaryServer(g breaker.Guard) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, request any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (reply any, err error) {
 		if isHealthCheck(info.FullMethod) {
@@ -91,6 +95,7 @@ func GuardUnaryServer(g breaker.Guard) grpc.UnaryServerInterceptor {
 
 // GuardStreamServer is GuardUnaryServer for streams. A breaker.Breaker counts a success when the
 // handler sends the first message. For other guards, a stream is a running call until it ends.
+// So give long streams a breaker.Bulkhead of their own. They would use up the limit of an Adaptive.
 func GuardStreamServer(g breaker.Guard) grpc.StreamServerInterceptor {
 	return func(server any, stream grpc.ServerStream, info *grpc.StreamServerInfo, handle grpc.StreamHandler) error {
 		if isHealthCheck(info.FullMethod) {

@@ -30,6 +30,7 @@ type pool struct {
 
 	*client
 	health map[string]*health.Server
+	dial   func(options ...grpc.DialOption) *client // opens another connection to the servers
 }
 
 func (p *pool) start(t *testing.T, policy string, options ...grpc.DialOption) {
@@ -49,12 +50,17 @@ func (p *pool) start(t *testing.T, policy string, options ...grpc.DialOption) {
 		endpoint := resolver.Endpoint{Addresses: []resolver.Address{{Addr: name}}}
 		state.Endpoints = append(state.Endpoints, grpclb.WithBackend(endpoint, lb.Backend{Priority: p.priority[name]}))
 	}
-	p.client = connect(t, policy, state, append(options, grpc.WithContextDialer(func(ctx context.Context, name string) (net.Conn, error) {
+	dialer := grpc.WithContextDialer(func(ctx context.Context, name string) (net.Conn, error) {
 		time.Sleep(p.connectDelay[name])
 		return listeners[name].DialContext(ctx)
-	}))...)
-	p.conn.Connect()
-	time.Sleep(time.Millisecond)
+	})
+	p.dial = func(options ...grpc.DialOption) *client {
+		c := connect(t, policy, state, append(options, dialer)...)
+		c.conn.Connect()
+		time.Sleep(time.Millisecond)
+		return c
+	}
+	p.client = p.dial(options...)
 }
 
 func (p *pool) answer(name string, stream grpc.ServerStream) (err error) {
