@@ -143,6 +143,7 @@ func (s scenario) result(i int, now time.Duration, step step, text string) (stri
 	}{
 		{s.deadline > 0 && now >= s.deadline, "context deadline exceeded"},
 		{step.kind == notRetryable && s.policy.Retryable != nil, ""},
+		{i+1 == 3 && s.policy.Attempts == 0 && now < s.policy.MaxElapsed, "no attempts left (raise Policy.Attempts to use all of MaxElapsed)"},
 		{i+1 == cmp.Or(s.policy.Attempts, 3), "no attempts left"},
 		{step.kind == hasRetryAfter && wait > cmp.Or(s.policy.MaxRetryAfter, 5*time.Minute), "the service asked for too long a wait"},
 		{s.deadline > 0 && wait > 0 && now+wait >= s.deadline, "context deadline exceeded"},
