@@ -8,6 +8,6 @@ func overloaded(reason string) []Problem {
 	}
 	return []Problem{{
 		Kind: NoProgress, Text: "the store is overloaded (" + reason + ")", isOverload: true,
-		Advice: "lower the load, and put a breaker.Adaptive in front of the store as docs/resilience.md shows",
+		Advice: "lower the load, and put a breaker.Adaptive in front of the store as docs/overload.md shows",
 	}}
 }
