@@ -84,7 +84,7 @@ func observe(duration prometheus.Observer, start time.Time) {
 	duration.Observe(time.Since(start).Seconds())
 }
 
-// A Proposer applies commands. *raft.Node and *raft.Session are Proposers.
+// A Proposer applies commands. *raft.Node, *raft.Session and *server.Server are Proposers.
 type Proposer interface {
 	// Propose applies a command, and returns the result of the state machine.
 	Propose(ctx context.Context, command []byte) (result []byte, err error)

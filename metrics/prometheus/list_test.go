@@ -73,7 +73,7 @@ func listOf(t *testing.T, c *metrics.Collector) string {
 func metricsInSource(t *testing.T) (names []string) {
 	files, err := filepath.Glob("*.go")
 	require.NoError(t, err)
-	call := regexp.MustCompile(`\b(?:counter|gauge|flag|histogram)\("(\w+)",`)
+	call := regexp.MustCompile(`\b(?:counter|seconds|gauge|flag|histogram)\("(\w+)",`)
 	for _, file := range files {
 		code, err := os.ReadFile(file)
 		require.NoError(t, err)
