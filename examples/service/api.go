@@ -12,6 +12,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/parley-go/parley/breaker"
+	metrics "github.com/parley-go/parley/metrics/prometheus"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/lease"
 	"github.com/parley-go/parley/server"
@@ -27,14 +28,15 @@ const (
 
 // An api reads and changes the stock. It works on every node. Any client that can connect may use it.
 type api struct {
-	server *server.Server
-	stock  *stock
+	server   *server.Server
+	stock    *stock
+	proposer metrics.Proposer // the server, with a histogram of its latency
 	// The guards refuse the requests that the group cannot finish in time. Reads have their own,
 	// so that they do not wait behind writes when the disks are slow.
 	reads, writes *breaker.Adaptive
 }
 
-func newAPI(s *server.Server, state *stock) (*api, error) {
+func newAPI(s *server.Server, state *stock, collector *metrics.Collector) (*api, error) {
 	config := breaker.AdaptiveConfig{
 		Algorithm:  breaker.Gradient{MaxLatency: 500 * time.Millisecond}, // at least twice a request without load
 		Min:        20,                                                   // lets writes share a batch on slow disks, even if some clients hang up
@@ -44,7 +46,8 @@ func newAPI(s *server.Server, state *stock) (*api, error) {
 	}
 	reads, readsErr := breaker.NewAdaptive(config)
 	writes, writesErr := breaker.NewAdaptive(config)
-	return &api{server: s, stock: state, reads: reads, writes: writes}, errors.Join(readsErr, writesErr)
+	a := &api{server: s, stock: state, proposer: collector.Proposer("stock", s), reads: reads, writes: writes}
+	return a, errors.Join(readsErr, writesErr)
 }
 
 func (a *api) routes() *http.ServeMux {
@@ -124,7 +127,7 @@ func (a *api) propose(ctx context.Context, c command) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
-	answer, err := a.server.Propose(ctx, data)
+	answer, err := a.proposer.Propose(ctx, data)
 	if err != nil {
 		return result{}, err
 	}

@@ -17,6 +17,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/parley-go/parley/examples/internal/process"
+	metrics "github.com/parley-go/parley/metrics/prometheus"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/transport/tcp"
@@ -85,7 +86,7 @@ func startShops(b *testing.B, dir string, snapshotEntries int, names ...string) 
 		})
 		require.NoError(b, err)
 		b.Cleanup(func() { _ = s.Close() })
-		shop, err := newAPI(s, state)
+		shop, err := newAPI(s, state, metrics.New())
 		require.NoError(b, err)
 		s.Go(shop.deliverRegularly)
 		shops = append(shops, shop)

@@ -41,7 +41,7 @@ func startTestNode(config server.Config, answers *sync.Map) (servertest.Node, er
 	}
 	page, err := admin.New(admin.Config{}, admin.Raft("state", s.Node), admin.Leases("lease", s.Leases),
 		admin.Gossip("members", s.Cluster), admin.Transport("network", s.Transport))
-	shop := &api{server: s, stock: state}
+	shop := &api{server: s, stock: state, proposer: s}
 	s.Go(shop.deliverRegularly)
 	write := func(ctx context.Context, key string) error {
 		_, err := shop.propose(ctx, command{Item: key, Change: 1})

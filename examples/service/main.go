@@ -55,7 +55,8 @@ func serve(ctx context.Context) error {
 	}
 	defer func() { _ = s.Close() }() // for the errors below; Run closes it otherwise
 
-	shop, err := newAPI(s, state)
+	collector := metrics.New()
+	shop, err := newAPI(s, state, collector)
 	if err != nil {
 		return err
 	}
@@ -64,7 +65,6 @@ func serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	collector := metrics.New()
 	err = errors.Join(
 		collector.Add("stock", s.Host, s.Leases, s.Cluster, s.Transport),
 		collector.Add("reads", shop.reads),

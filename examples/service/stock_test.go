@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -38,6 +39,29 @@ func TestRepeatedDeliveryIsIgnoredAlsoAfterARestore(t *testing.T) {
 	require.Zero(t, s.count("tea"))
 	require.Contains(t, apply(t, s, delivery), "arrived already")
 	require.JSONEq(t, `{"count":20}`, apply(t, s, `{"item":"apples","change":10,"slot":120}`))
+}
+
+func FuzzRestoreUndoesSnapshot(f *testing.F) {
+	for _, item := range []string{`green tea`, `a=b\n\t\u0000`, `{\"a\": [1]}\\`, `<&>\u2028`, `茶🍵`, `\ud800`, "\xff", strings.Repeat("x", maxName)} {
+		command := `{"item":"` + item + `","change":1000000000,"slot":9223372036854775807}`
+		require.NoError(f, checkCommand([]byte(command)))
+		f.Add(command)
+	}
+	f.Add(`{"item":"tea","change":-1}`) // leaves the stock empty
+	f.Fuzz(func(t *testing.T, command string) {
+		if checkCommand([]byte(command)) != nil {
+			return
+		}
+		original, restored := &stock{}, &stock{}
+		apply(t, original, command)
+		apply(t, restored, `{"item":"stale","change":1,"slot":1}`)
+		write, err := original.Snapshot()
+		require.NoError(t, err)
+		var snapshot bytes.Buffer
+		require.NoError(t, write(&snapshot))
+		require.NoError(t, restored.Restore(&snapshot))
+		require.Equal(t, original.data, restored.data)
+	})
 }
 
 func TestUnfinishedBodyEndsItsConnection(t *testing.T) {
