@@ -53,7 +53,7 @@ func serve(ctx context.Context, args []string, out io.Writer) error {
 	config := server.Config{Cluster: "shards"}
 	flags := cli.NewFlags("shards serve", help, out)
 	config.RegisterFlags(flags)
-	httpAddress := flags.String("http", "127.0.0.1:8080", "`address` of the API and the probes")
+	httpAddress := flags.String("http", "127.0.0.1:8080", "`address` of the API, the probes and the metrics")
 	adminAddress := flags.String("admin", "127.0.0.1:7070", "`address` of the status page; changes need $PARLEY_TOKEN")
 	if err := cli.ParseFlags(flags, args); err != nil {
 		return err
@@ -63,7 +63,7 @@ func serve(ctx context.Context, args []string, out io.Writer) error {
 		return err
 	}
 	s := n.server
-	defer func() { _ = s.Close() }() // for the error below; Run closes it otherwise
+	defer func() { _ = s.Close() }() // for the errors below; Run closes it otherwise
 
 	page, err := admin.New(admin.Config{Node: n.name, Authorize: admin.Token(os.Getenv("PARLEY_TOKEN"))},
 		admin.RaftHost("raft", s.Host), // all groups, also those that start later
@@ -74,11 +74,15 @@ func serve(ctx context.Context, args []string, out io.Writer) error {
 	if err != nil {
 		return err
 	}
+	mux, err := n.routesWithMetrics()
+	if err != nil {
+		return err
+	}
 	s.Serve(*adminAddress, page)
 	s.Go(func(ctx context.Context) error {
 		select {
 		case <-n.placed: // /readyz would pass too early without the shards
-			s.Serve(*httpAddress, n.routes())
+			s.Serve(*httpAddress, mux)
 		case <-ctx.Done():
 		}
 		return nil

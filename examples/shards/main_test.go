@@ -139,3 +139,27 @@ func TestNodeWithAnEmptyDiskGetsItsShardsBack(t *testing.T) {
 		require.Equal(t, "green", s.nodes["a"].layout.Load().shards[shardOf("tea")].store.get("tea"))
 	})
 }
+
+func TestMetricsNameEachShardWithoutALeader(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, s, names := w.T(), &site{World: w, nodes: map[string]*node{}}, []string{"a", "b", "c"}
+		w.SetDNS("nodes", names...)
+		for _, name := range names {
+			s.start(w.Join(name), names...)
+			defer s.nodes[name].server.Close()
+		}
+		s.waitUntilReady("a")
+		routes, err := s.nodes["a"].routesWithMetrics()
+		require.NoError(t, err)
+		require.HTTPBodyNotContains(t, routes.ServeHTTP, http.MethodGet, "/metrics", nil, "no_leader")
+
+		w.Crash("b")
+		w.Crash("c")
+		time.Sleep(10 * time.Second)
+		page := httptest.NewRecorder()
+		routes.ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/metrics", nil))
+		for i := range shardCount {
+			require.Contains(t, page.Body.String(), fmt.Sprintf(`parley_problem{group=%q,kind="no_leader"`, groupName(i)))
+		}
+	})
+}

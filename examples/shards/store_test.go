@@ -1,6 +1,8 @@
 package main
 
 import (
+	"bytes"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,4 +16,23 @@ func TestStoreRefusesWhatItDoesNotKnow(t *testing.T) {
 		require.Error(t, checkCommand([]byte(command)))
 		require.Error(t, newStore().Apply([]raft.Command{{Data: []byte(command)}}))
 	}
+}
+
+func FuzzRestoreUndoesSnapshot(f *testing.F) {
+	for _, text := range []string{"", " green tea ", "a=b\n\t\x00", `{"a": [1]}\`, "<&>\u2028", "茶🍵", "\xff"} {
+		f.Add(text, "value")
+		f.Add("key", text)
+	}
+	f.Add(strings.Repeat("k", maxKey), strings.Repeat("\n", maxValue))
+	f.Fuzz(func(t *testing.T, key, value string) {
+		original, restored := newStore(), newStore()
+		require.NoError(t, original.Apply([]raft.Command{{Data: put{Key: key, Value: value}.encode()}}))
+		restored.values["stale"] = "value"
+		write, err := original.Snapshot()
+		require.NoError(t, err)
+		var snapshot bytes.Buffer
+		require.NoError(t, write(&snapshot))
+		require.NoError(t, restored.Restore(&snapshot))
+		require.Equal(t, original.values, restored.values)
+	})
 }
