@@ -133,8 +133,13 @@ short_hash() { git rev-parse --verify "$1^{commit}" | cut -c 1-7; }
 
 # build_situations NAME COMMIT builds $bin/NAME from the situations of the checkout and the library of the commit.
 build_situations() {
+	local name folder
 	unpack "$2"
 	TREE=$tree awk '$1 == "replace" { $4 = "\"" ENVIRON["TREE"] substr($4, 3) "\"" } 1' verify/go.mod >"$work/$1.mod"
+	# The commit may lack an adapter that only other packages of verify use.
+	awk '$1 == "replace" { print $2, substr($4, 3) }' verify/go.mod | while read -r name folder; do
+		[ -f "$tree$folder/go.mod" ] || go mod edit -droprequire="$name" -dropreplace="$name" "$work/$1.mod"
+	done
 	cp verify/go.sum "$work/$1.sum"
 	go -C verify test -c -mod=mod -modfile "$work/$1.mod" -tags "at_$2" -o "$bin/$1" ./behaviour
 }
