@@ -45,7 +45,7 @@ func corrupt(format string, args ...any) error {
 
 // Messages of panics. A change that cannot be kept panics, like a write to a nil map.
 const (
-	readOnly       = "crdt: cannot change a read-only state: use a state from a New function with a replica name"
+	readOnly       = "crdt: cannot change a read-only state: use a state from a New function with a replica name, and merge this one into it"
 	readOnlyInMap  = "crdt: a value in an ORMap can only be changed within Update"
 	mergedWithMap  = "crdt: a value in an ORMap can only be merged with its map"
 	decodedWithMap = "crdt: a value in an ORMap can only be decoded with its map"

@@ -1,7 +1,9 @@
 package crdt_test
 
 import (
+	"encoding/base64"
 	"encoding/json"
+	"encoding/xml"
 	"fmt"
 	"log"
 
@@ -35,6 +37,37 @@ func Example_saveAndLoad() {
 	}
 	fmt.Println(cart)
 	// Output: ["bread","milk"]
+}
+
+// XML, YAML, TOML and BSON do not keep a state, so the document holds its binary encoding. For XML,
+// that has to be text.
+func Example_otherEncoders() {
+	type Order struct{ Cart string }
+	cart := crdt.NewORSet[string]("web-1")
+	cart.Add("milk")
+	saved, err := cart.MarshalBinary()
+	if err != nil {
+		log.Fatal(err)
+	}
+	document, err := xml.Marshal(Order{Cart: base64.StdEncoding.EncodeToString(saved)})
+	if err != nil {
+		log.Fatal(err)
+	}
+
+	var order Order
+	if err := xml.Unmarshal(document, &order); err != nil {
+		log.Fatal(err)
+	}
+	saved, err = base64.StdEncoding.DecodeString(order.Cart)
+	if err != nil {
+		log.Fatal(err)
+	}
+	loaded := crdt.NewORSet[string]("web-1")
+	if err := loaded.UnmarshalBinary(saved); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(loaded)
+	// Output: ["milk"]
 }
 
 // A server restarts from a document that lacks its last change. A peer still has that change.

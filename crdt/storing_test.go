@@ -1,6 +1,8 @@
 package crdt_test
 
 import (
+	"bytes"
+	"encoding/gob"
 	"encoding/json"
 	"fmt"
 	"net/url"
@@ -22,6 +24,18 @@ func TestEveryTypeIsStoredWithoutAPointer(t *testing.T) {
 		require.NoError(t, json.Unmarshal(data, back), s.name)
 		require.Equal(t, encodeAny(t, s.value), encodeAny(t, back), s.name)
 		require.Equal(t, fmt.Sprint(s.value), fmt.Sprint(value), s.name)
+	}
+}
+
+func TestGobKeepsEveryType(t *testing.T) {
+	for _, s := range samples() {
+		t.Run(s.name, func(t *testing.T) {
+			var saved bytes.Buffer
+			require.NoError(t, gob.NewEncoder(&saved).Encode(s.value))
+			loaded := s.empty()
+			require.NoError(t, gob.NewDecoder(&saved).Decode(loaded))
+			require.Equal(t, encodeAny(t, s.value), encodeAny(t, loaded))
+		})
 	}
 }
 

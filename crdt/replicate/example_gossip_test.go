@@ -8,6 +8,7 @@ import (
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
 	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/mem"
 )
 
@@ -24,10 +25,12 @@ func ExampleStore_SetPeers() {
 		defer t.Close()
 		cluster := must(gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a", "b"}, MinMembers: minMembers}))
 		defer cluster.Close()
+		defer cluster.Leave(context.Background()) // otherwise the others see a crash
 
 		running.Go(func() { // only because both nodes share this process
 			starts := must(replicate.Start(crdt.NewGCounter, replicate.Config{
 				Transport: t, Service: "starts", StrictReady: true,
+				Storage: raft.NewMemoryStorage(), // on disk: wal.Open
 			}))
 			stores <- starts
 			go followGossip(ctx, starts, cluster, minMembers)
