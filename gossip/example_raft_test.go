@@ -27,7 +27,10 @@ func Example_raft() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		cluster, err = gossip.Start(gossip.Config{Transport: t, Seeds: []string{"a", "b"}, Interval: 50 * time.Millisecond})
+		cluster, err = gossip.Start(gossip.Config{
+			Transport: t, Seeds: []string{"a", "b"},
+			Interval: 50 * time.Millisecond, // for this example; otherwise the default
+		})
 		if err != nil {
 			log.Fatal(err)
 		}
@@ -38,7 +41,7 @@ func Example_raft() {
 		if err != nil {
 			log.Fatal(err)
 		}
-		return node, cluster, func() { closeAll(node, cluster, t) }
+		return node, cluster, func() { closeAll(node, cluster, t) } // like a crash; a service calls cluster.Leave first
 	}
 	a, cluster, stop := start("a")
 	defer stop()

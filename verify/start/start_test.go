@@ -27,6 +27,7 @@ var (
 	codeBlock = regexp.MustCompile("(?s)(.*?)```(go|sh)\n(.*?)```")
 	fileName  = regexp.MustCompile("`(\\w+\\.go)`")
 	startLine = regexp.MustCompile(`(?m)^\t\./hello (.*)$`)
+	logRecord = regexp.MustCompile(`^[0-9/]+ [0-9:]+ (INFO|WARN) `)
 )
 
 func TestGettingStarted(t *testing.T) {
@@ -144,9 +145,16 @@ func open(t *testing.T, dir, arguments string) *terminal {
 	return &terminal{t, input, bufio.NewScanner(output), stop}
 }
 
+// readLine passes over what the protocols log, unless that is an error.
 func (n *terminal) readLine() string {
-	require.True(n.t, n.output.Scan(), "the program has ended: %v", n.output.Err())
-	return n.output.Text()
+	for {
+		require.True(n.t, n.output.Scan(), "the program has ended: %v", n.output.Err())
+		line := n.output.Text()
+		if !logRecord.MatchString(line) {
+			return line
+		}
+		n.t.Log(line)
+	}
 }
 
 func (n *terminal) awaitReady() {
