@@ -28,7 +28,10 @@ func Example_clientsMayOnlyPropose() {
 		},
 	})
 	defer member.Close()
-	node, err := raft.Start(raft.Config{Transport: member, Voters: members, Storage: raft.NewMemoryStorage(), StateMachine: echoMachine{}})
+	node, err := raft.Start(raft.Config{
+		Transport: member, Voters: members, StateMachine: echoMachine{},
+		Storage: raft.NewMemoryStorage(), // on disk: wal.Open
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
