@@ -3,7 +3,9 @@ package main
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
+	"os"
 	"time"
 
 	"github.com/parley-go/parley/raft"
@@ -32,7 +34,10 @@ func serve(ctx context.Context, dir, name, apiAddress string, voters []string) (
 	}
 	defer func() { err = errors.Join(err, log.Close()) }()
 	state := &counter{}
-	node, err := raft.Start(raft.Config{Transport: transport, Storage: log, StateMachine: state, CheckCommand: checkCommand, Voters: voters})
+	node, err := raft.Start(raft.Config{
+		Transport: transport, Storage: log, StateMachine: state, CheckCommand: checkCommand, Voters: voters,
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError})), // says why a node stops
+	})
 	if err != nil {
 		return err
 	}
