@@ -91,7 +91,7 @@ func (n *Node) restore() (core.Position, error) {
 	defer s.close()
 	own, state, err := s.contents()
 	if err == nil {
-		err = n.config.StateMachine.Restore(state)
+		err = restoreMachine(n.config.StateMachine, state)
 	}
 	if err != nil {
 		return core.Position{}, fmt.Errorf("restoring checkpoint %d: %w", s.number, err)

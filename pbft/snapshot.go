@@ -132,9 +132,34 @@ func openSnapshot(storage raft.Storage) (*snapshot, error) {
 
 func (s *snapshot) close() { _ = s.reader.Close() } // nothing was written
 
-func (s *snapshot) contents() (own nodeState, machine io.Reader, err error) {
+func (s *snapshot) contents() (own nodeState, machine *io.SectionReader, err error) {
 	size, err := readTrailer(s.reader, s.size, snapshotVersion, own.code)
-	return own, bufio.NewReaderSize(io.NewSectionReader(s.reader, 0, size), int(min(size, pieceSize))), err
+	return own, io.NewSectionReader(s.reader, 0, size), err
+}
+
+// restoreMachine calls Restore. It also fails after a read error that Restore has taken for the end.
+func restoreMachine(machine raft.StateMachine, state *io.SectionReader) error {
+	in := &observedReader{r: state}
+	buffered := bufio.NewReaderSize(in, int(min(state.Size(), pieceSize)))
+	if err := machine.Restore(buffered); err != nil {
+		return err
+	}
+	return in.err
+}
+
+// An observedReader remembers the error of a failed read.
+type observedReader struct {
+	r   io.Reader
+	err error
+}
+
+// Read implements io.Reader.
+func (o *observedReader) Read(b []byte) (int, error) {
+	n, err := o.r.Read(b)
+	if err != nil && err != io.EOF {
+		o.err = err
+	}
+	return n, err
 }
 
 func (s *snapshot) piece(i int) ([]byte, error) {
