@@ -28,7 +28,7 @@ func (l *Log) load(from uint64) (raft.State, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.loaded == nil {
-		return raft.State{}, errors.New("wal: Load is called once, before everything else: close the Log and open it again")
+		return raft.State{}, errors.New("wal: Load is called once, before everything else: each node or Store needs a Log of its own; for a restart, close the Log and open it again")
 	}
 	if err := l.extendLoaded(from); err != nil {
 		return raft.State{}, err
