@@ -15,7 +15,8 @@ import (
 type Config struct {
 	// Group must be the same on all members. Only its Clients can be changed, as their comment says.
 	Group Group
-	// Key is the private key of the member that has the name of the Transport.
+	// Key is the private key of the member that has the name of the Transport. Printing or encoding
+	// a Config shows the key, so log only a copy whose Key is nil.
 	Key ed25519.PrivateKey
 	// Transport connects members and clients. Close it after the node.
 	Transport transport.Transport
@@ -25,20 +26,14 @@ type Config struct {
 	// StateMachine is the replicated state. To answer Client.Query, it must be a raft.Querier.
 	StateMachine raft.StateMachine
 
-	// Timeout is how long the oldest batch of requests may wait before the node asks for another
-	// primary. It doubles with each primary that fails on the same batch. Set it well above
-	// the time for two batches, each with three one-way delays, three syncs and Apply.
+	// Timeout is how long the oldest requests may wait before the node asks for another primary.
+	// The default is 1 s, and the range is 10 ms to 1 h. Set it well above the time that two batches
+	// take. One batch takes three one-way network delays, three fsyncs and a call of Apply.
 	//
-	// The node adds time for distance and size. While the primary and a quorum answer, it adds two
-	// round trips (at most 1 s), or 6 s if the waiting requests have about 32 KiB or more together.
-	// Otherwise it adds 0.8 s for each MiB in requests of that size, up to 2 MiB. These limits shrink
-	// in proportion to a Timeout below 1 s.
-	//
-	// The 6 s are for bursts. Requests are late after Timeout, two round trips and 0.8 s for each MiB.
-	// If they keep being late for half of the time, or for a fifth with no quick batches in between,
-	// the primary loses the 6 s, at the earliest after 12 s. Status.Warning then names it.
-	//
-	// Default 1 s; from 10 ms to 1 h.
+	// The timeout doubles with each primary that fails on the same batch. The node also extends it
+	// for long round trips and large requests, by at most 6 s. A primary that keeps needing more time
+	// than these explain is replaced, and Status.Warning names it. "Run across regions" in
+	// docs/pbft-operations.md has the figures.
 	Timeout time.Duration
 	// CheckpointBatches and CheckpointBytes say after how many batches, and after how many
 	// bytes of batches, the members write a snapshot and shorten their logs. They must be the
