@@ -29,15 +29,17 @@ func ExampleNode_Backup_existingData() {
 		panic(err)
 	}
 	defer transport.Close()
-	state := &register{}
+	state := &register{values: map[string]string{}}
 	node, err := raft.Start(raft.Config{
 		Transport:    transport,
 		Storage:      raft.NewMemoryStorage(), // use wal.Open to save to disk
 		StateMachine: state,
 		Voters:       []string{"a"},
-		Heartbeat:    10 * time.Millisecond, // short, because the node has no peers
-		Election:     100 * time.Millisecond,
-		Backup:       &file,
+		Backup:       &file, // like Voters, only until the group has bootstrapped
+
+		// Only for this demonstration. Real nodes keep the defaults.
+		Heartbeat: 10 * time.Millisecond,
+		Election:  100 * time.Millisecond,
 	})
 	if err != nil {
 		panic(err)

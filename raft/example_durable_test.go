@@ -65,8 +65,9 @@ func ExampleDurableStateMachine() {
 	defer transport.Close()
 	var table raft.DurableStateMachine = &ticketTable{results: map[uint64][]byte{}}
 	config := raft.Config{
-		Transport: transport, Storage: raft.NewMemoryStorage(), StateMachine: table, Voters: []string{"a"},
-		Heartbeat: 10 * time.Millisecond, Election: 20 * time.Millisecond,
+		Transport: transport, StateMachine: table, Voters: []string{"a"},
+		Storage:   raft.NewMemoryStorage(),                                // use wal.Open, because the log must last as long as the database
+		Heartbeat: 10 * time.Millisecond, Election: 20 * time.Millisecond, // only for this demonstration
 	}
 	for range 2 {
 		node := must(raft.Start(config))

@@ -19,9 +19,9 @@ func Example_primaryWithReplicas() {
 		transport := must(network.Join(name))
 		defer transport.Close()
 		configs[name] = raft.Config{
-			Transport: transport, Storage: raft.NewMemoryStorage(),
+			Transport: transport, Storage: raft.NewMemoryStorage(), // use wal.Open to save to disk
 			Voters: []string{"a"}, Learners: []string{"b", "c"},
-			Heartbeat: 10 * time.Millisecond, Election: 100 * time.Millisecond,
+			Heartbeat: 10 * time.Millisecond, Election: 100 * time.Millisecond, // only for this demonstration
 		}
 	}
 	start := func(name string) (*raft.Node, *register) {

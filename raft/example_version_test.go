@@ -118,7 +118,7 @@ func ExampleNode_GroupVersion() {
 	defer transport.Close()
 	office := &boxOffice{state: boxOfficeState{Seats: map[string]int{}}}
 	node, err := raft.Start(raft.Config{
-		Transport: transport, Storage: raft.NewMemoryStorage(), Voters: []string{"a"},
+		Transport: transport, Storage: raft.NewMemoryStorage(), Voters: []string{"a"}, // only for this demonstration
 		StateMachine: office, CheckCommand: office.checkCommand, Version: boxOfficeVersion,
 	})
 	if err != nil {
