@@ -17,7 +17,9 @@ import (
 	"github.com/parley-go/parley/transport/mem"
 )
 
-// The tests of this file log the figures of the section Memory in docs/deployment.md.
+// The tests of this file log the figures of the section Memory in docs/deployment.md:
+//
+//	go -C bench test ./memory -v -run Sizing
 
 // A heapMachine measures the live heap at the end of each snapshot, when the log is longest.
 type heapMachine struct {
@@ -66,6 +68,7 @@ func proposeTogether(t *testing.T, node *raft.Node, commands int) {
 	require.NoError(t, callers.Wait())
 }
 
+// The test sends commands of 1 KiB to a group with one voter and no state, and measures at its second snapshot.
 func TestSizingOfAnAddedGroup(t *testing.T) {
 	for _, row := range []struct {
 		name          string
@@ -100,6 +103,10 @@ func TestSizingOfAnAddedGroup(t *testing.T) {
 	}
 }
 
+// The test runs one node in virtual time, and measures between its second and third snapshot. A snapshot
+// takes 5 s and counts as 1 GiB, but writes nothing. The share of absences that need a snapshot is the share
+// of the time in which the log holds less than the last 10 s.
+//
 // The limits are a tenth above the figures of the manual.
 func TestSizingOfALargeState(t *testing.T) {
 	run := func(name string, plannedMiB float64, config raft.Config) {

@@ -12,7 +12,10 @@ import (
 	"github.com/parley-go/parley/raft"
 )
 
-// This test checks the advice of docs/deployment.md, and logs the figures of its table.
+// This test checks the advice of docs/deployment.md, and logs the figures of its table. Each row covers
+// 20 runs of three nodes. A pause includes connection setup between the followers, and one commit.
+//
+//	SIM_SEEDS=20 go -C verify test ./regions -v -run ElectionOfThree
 func TestElectionOfThreeRoundTripsKeepsTheLeader(t *testing.T) {
 	for _, rtt := range []time.Duration{2 * ms, 70 * ms, 330 * ms, 600 * ms} {
 		election := max(raft.DefaultElection, 3*rtt)
