@@ -88,6 +88,7 @@ func describeWire(t *testing.T, version uint8) string {
 	if version >= 3 {
 		q.lease.Pending, q.sizeOnly, r.sizes = []uint64{51, 52}, true, []int{53, 54}
 	}
+	q.lease.Fair = version >= 4
 	for _, outcome := range outcomes {
 		q.lease.Reports = append(q.lease.Reports, group.Report{LeaseID: group.LeaseID{Offset: 30, Request: 31}, Outcome: outcome, Delay: 32, Reason: "r"})
 	}
@@ -123,6 +124,7 @@ func TestEveryOperationAndOutcomeKeepsItsBytes(t *testing.T) {
 	requireGolden(t, "testdata/release2/wire.txt", describeWire(t, 1))
 	requireGolden(t, "testdata/release3/wire.txt", describeWire(t, 2))
 	requireGolden(t, "testdata/release6/wire.txt", describeWire(t, 3))
+	requireGolden(t, "testdata/release10/wire.txt", describeWire(t, 4))
 }
 
 // loadFixture opens a copy of a directory on a simulated disk. change may damage it first.

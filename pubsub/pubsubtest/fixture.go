@@ -203,6 +203,7 @@ func (f *fixture) consume(group pubsub.Group, handle pubsub.Handler) *consumer {
 	if handle == nil {
 		handle = c.waitForResult
 	}
+	group.Fair = f.config.Fair
 	broker := f.broker
 	var running sync.WaitGroup
 	running.Go(func() { c.result <- broker.Consume(ctx, topic, group, handle) })

@@ -43,6 +43,10 @@ type Config struct {
 	// Extended adds the tests of pubsub.ID, pubsub.DeliverAt, pubsub.Postpone, Group.Grace,
 	// rejections, and keys with more messages than Group.Window.
 	Extended bool
+
+	// Fair sets Group.Fair for the consumers of the tests, and adds the tests of that field. If
+	// the broker supports it, call TestBroker once with Fair and once without.
+	Fair bool
 }
 
 type test struct {
@@ -72,6 +76,9 @@ func TestBroker(t *testing.T, config Config) {
 	run("Admin", adminTests())
 	if config.Extended {
 		run("Extended", extendedTests())
+	}
+	if config.Fair {
+		run("Fair", fairTests())
 	}
 	if !config.Partitioned {
 		run("PerKey", perKeyTests())

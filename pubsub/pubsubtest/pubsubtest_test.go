@@ -36,15 +36,23 @@ func openClient(t *testing.T, dir string, server, caller transport.Transport) (p
 	}
 }
 
-func TestLog(t *testing.T) {
-	pubsubtest.TestBroker(t, pubsubtest.Config{Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
+func TestLog(t *testing.T)         { testLog(t, false) }
+func TestLogWithFair(t *testing.T) { testLog(t, true) }
+
+func testLog(t *testing.T, fair bool) {
+	t.Parallel()
+	pubsubtest.TestBroker(t, pubsubtest.Config{Fair: fair, Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
 		log := openLog(t, dir)
 		return log, log.Close
 	}})
 }
 
-func TestClient(t *testing.T) {
-	pubsubtest.TestBroker(t, pubsubtest.Config{Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
+func TestClient(t *testing.T)         { testClient(t, false) }
+func TestClientWithFair(t *testing.T) { testClient(t, true) }
+
+func testClient(t *testing.T, fair bool) {
+	t.Parallel()
+	pubsubtest.TestBroker(t, pubsubtest.Config{Fair: fair, Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
 		network := mem.NewNetwork()
 		server, err := network.Join("broker")
 		require.NoError(t, err)
@@ -55,6 +63,7 @@ func TestClient(t *testing.T) {
 }
 
 func TestClientOverTCP(t *testing.T) {
+	t.Parallel()
 	pubsubtest.TestBroker(t, pubsubtest.Config{Extended: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
 		server, err := tcp.Listen("broker", "127.0.0.1:0", tcp.Config{Plaintext: true})
 		require.NoError(t, err)

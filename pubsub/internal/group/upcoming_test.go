@@ -34,3 +34,20 @@ func TestUpcomingTakesTheKeysInTurn(t *testing.T) {
 	require.Equal(t, []uint64{1, 5, 7, 2, 6, 3}, s.Upcoming(10, 2))
 	require.Equal(t, []uint64{1, 5, 7, 2}, s.Upcoming(4, 2))
 }
+
+func TestUpcomingBeginsWithTheKindWhoseTurnItIs(t *testing.T) {
+	p := newPool(1)
+	for range 5 {
+		p.Add(0, 0)
+	}
+	for i, wait := range []int64{30, 10, 20} {
+		p.Hold(0, uint64(i+1), wait, 1)
+	}
+	p.Tick(30)
+	for _, want := range [][]uint64{{2, 3, 1, 4, 5}, {4, 5, 3, 1}, {3, 1, 5}, {5, 1}, {1}} {
+		require.Equal(t, want, p.Upcoming(10, 0))
+		m, _ := p.Peek(30, &p.request)
+		require.Equal(t, want[0], m.Offset)
+		p.Grant(30, &p.request)
+	}
+}
