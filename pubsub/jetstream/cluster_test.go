@@ -107,7 +107,7 @@ func TestClusterSurvivesKillsAndPassesTheSuite(t *testing.T) {
 		c.waitUntilReady(t)
 	})
 	if !t.Failed() {
-		runSpreadSuite(t, jetstream.Config{Replicas: 3}, c)
+		runSpreadSuite(t, jetstream.Config{Replicas: 3}, c, false)
 	}
 }
 

@@ -45,6 +45,10 @@ type partitionConsumer struct {
 // consumePartitions is Consume for format 1. If it may upgrade the group, it returns nil when the
 // consumers of release 2 have gone and its handlers have returned.
 func (g *storedGroup) consumePartitions(ctx context.Context, config pubsub.Group, handle pubsub.Handler, mayUpgrade bool) error {
+	if config.Fair {
+		return fmt.Errorf("%w: Group.Fair needs an upgrade of group %q, which keeps the format of v0.2.0 because of "+
+			"Config.DisableGroupUpgrade, an old consumer or a missing permission", pubsub.ErrNewerFormat, g.name)
+	}
 	b := g.broker
 	if err := g.openPartitions(ctx, config.Lease); err != nil {
 		return err

@@ -48,8 +48,8 @@ func (b *spreadBroker) Close() error {
 }
 
 // runSpreadSuite gives each test its own prefix on the servers.
-func runSpreadSuite(t *testing.T, config jetstream.Config, servers nats.CustomDialer) {
-	pubsubtest.TestBroker(t, pubsubtest.Config{Extended: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
+func runSpreadSuite(t *testing.T, config jetstream.Config, servers nats.CustomDialer, fair bool) {
+	pubsubtest.TestBroker(t, pubsubtest.Config{Fair: fair, Extended: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
 		config, b := config, &spreadBroker{}
 		config.Prefix = fmt.Sprint(xxhash.Sum64String(dir))
 		b.Broker, _ = connect(t, config, servers)
@@ -62,7 +62,12 @@ func runSpreadSuite(t *testing.T, config jetstream.Config, servers nats.CustomDi
 
 func TestSuiteWithSeveralBrokers(t *testing.T) {
 	t.Parallel()
-	runSpreadSuite(t, jetstream.Config{}, startServer(t, &testServer{settings: largePayload}))
+	runSpreadSuite(t, jetstream.Config{}, startServer(t, &testServer{settings: largePayload}), false)
+}
+
+func TestSuiteWithFair(t *testing.T) {
+	t.Parallel()
+	runSpreadSuite(t, jetstream.Config{}, startServer(t, &testServer{settings: largePayload}), true)
 }
 
 func TestSuiteInTheFormatOfRelease2(t *testing.T) {

@@ -68,6 +68,21 @@ func TestNewerVersionsAreRefused(t *testing.T) {
 	require.ErrorIs(t, decodeStored("s", 1, []byte("a stray message"), new(link).fields), pubsub.ErrCorrupt)
 }
 
+func TestOnlyRequestsWithFairHaveVersion2(t *testing.T) {
+	q := request{op: opLease, room: 1}
+	usual := encode(q.fields)
+	require.Equal(t, usual, q.encode())
+	var decoded request
+	require.NoError(t, decoded.decode(usual))
+	require.False(t, decoded.lease.Fair)
+	q.lease.Fair = true
+	require.Equal(t, append([]byte{2}, usual[1:]...), q.encode())
+	require.NoError(t, decoded.decode(q.encode()))
+	require.True(t, decoded.lease.Fair)
+	require.ErrorIs(t, decoded.decode([]byte{3}), pubsub.ErrNewerFormat)
+	require.ErrorIs(t, decoded.decode(nil), pubsub.ErrCorrupt)
+}
+
 func TestOldServersAreRefused(t *testing.T) {
 	require.ErrorIs(t, checkServerVersion("2.9.10"), errors.ErrUnsupported)
 	for _, version := range []string{"2.10.0", "2.15.3-beta", "3.0.0", ""} {
