@@ -29,8 +29,13 @@ import (
 
 var brokers = flag.String("brokers", "", "the `addresses` of a Kafka without TLS and SASL for TestBrokers, separated by commas; the default is kfake")
 
-// TestBrokers creates two topics and a group whose names begin with parley-test, and deletes them.
 func TestBrokers(t *testing.T) {
+	t.Run("restart", func(t *testing.T) { withTopics(t, checkRestart) })
+	t.Run("Fair", func(t *testing.T) { withTopics(t, checkFair) })
+}
+
+// withTopics creates two topics and a group whose names begin with parley-test, and deletes them.
+func withTopics(t *testing.T, check func(t *testing.T, name string, opts ...kgo.Opt)) {
 	addresses := strings.Split(*brokers, ",")
 	if *brokers == "" {
 		fake := kfake.MustCluster()
@@ -57,7 +62,7 @@ func TestBrokers(t *testing.T) {
 	for _, topic := range created.Topics {
 		require.NoError(t, kerr.ErrorForCode(topic.ErrorCode))
 	}
-	checkRestart(t, name, seeds)
+	check(t, name, seeds)
 }
 
 // The mock cluster of librdkafka is a second implementation of the protocol. It creates topics on demand.
@@ -144,4 +149,28 @@ func checkRestart(t *testing.T, name string, opts ...kgo.Opt) {
 	letters := client.PollFetches(ctx).Records()
 	require.Len(t, letters, 1)
 	require.Equal(t, "55", string(letters[0].Value))
+}
+
+// checkFair lets records postpone until the last one of their partition is handled. One of them is
+// always due, and they outnumber the window.
+func checkFair(t *testing.T, name string, opts ...kgo.Opt) {
+	const records = 10
+	ctx, stop := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer stop()
+	client := newClient(t, append(slices.Clip(opts), kgo.DefaultProduceTopic(name), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+	require.NoError(t, client.ProduceSync(ctx, numbered(0, records, records)...).FirstErr())
+	var handled []int
+	err := Consume(ctx, name, pubsub.Group{Name: name, Window: 2, Fair: true}, func(_ context.Context, m pubsub.Message) error {
+		if len(handled) == 0 && numberOf(m) < records-1 {
+			time.Sleep(20 * time.Millisecond)
+			return pubsub.Postpone(nil, 0)
+		}
+		handled = append(handled, numberOf(m))
+		if len(handled) == records {
+			stop()
+		}
+		return nil
+	}, opts...)
+	require.ErrorIs(t, err, context.Canceled)
+	require.ElementsMatch(t, numbers(0, records), handled)
 }

@@ -106,7 +106,10 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 	if random.IntN(4) == 0 {
 		opts = append(opts, kgo.Balancers(kgo.RangeBalancer())) // revokes all partitions in each rebalance
 	}
-	start := func() *process { return c.start(group, l.handle, opts...) }
+	start := func() *process {
+		group.Fair = !group.Fair
+		return c.start(group, l.handle, opts...)
+	}
 	processes := []*process{start(), start(), start()}
 	producer := c.client()
 	produced := 0

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/parley-go/parley/pubsub"
@@ -72,12 +73,18 @@ func (w *window) isStopped(p *partition, now time.Time) bool {
 		return false
 	}
 	if len(p.fetched) > 0 {
-		return p.isFull()
+		return p.isFull() && !w.waitsForTurn(p, now)
 	}
 	if now.Sub(p.movedAt) < stallAfter { // many slow partitions pause at their shares
 		return false
 	}
 	return len(p.ready) == 0 && p.size() >= w.share(p) && p.unread() < p.logEnd && (p.failedKeyBytes() > 0 || p.isMostlyWaiting())
+}
+
+// waitsForTurn reports whether a partition has heads that may run, while others make progress.
+func (w *window) waitsForTurn(p *partition, now time.Time) bool {
+	isMoving := func(other *partition) bool { return now.Sub(other.movedAt) < stuckAfter }
+	return len(p.ready) > 0 && slices.ContainsFunc(w.order, isMoving)
 }
 
 // stoppedPartitions returns an error that names the first stopped partition and its limit, or nil.
