@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -19,6 +20,24 @@ func TestSnapshotHasNoExpiredItem(t *testing.T) {
 	swept.deleteExpired()
 	require.Equal(t, snapshot(t, swept), snapshot(t, unswept))
 	require.Equal(t, 2, restored(t, snapshot(t, unswept)).items.Len())
+}
+
+func TestRestoreUndoesSnapshot(t *testing.T) {
+	for name, row := range map[string]struct{ key, value string }{
+		"empty":         {"k", ""},
+		"free text":     {" a \"key\"\r\n", "{\n  \"größe\": 1\n}\n"},
+		"invalid UTF-8": {"\xff\x00", "\xfe\xc3\x00"},
+		"largest":       {strings.Repeat("k", maxKey), strings.Repeat("v", maxValue)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m := &stateMachine{}
+			apply(t, m, 1, setKey(row.key, row.value))
+			got := contents(restored(t, snapshot(t, m)))
+			require.Contains(t, got, row.key)
+			require.Equal(t, row.value, string(got[row.key].Value))
+			require.Equal(t, contents(m), got)
+		})
+	}
 }
 
 func BenchmarkSnapshot(b *testing.B) {
