@@ -35,6 +35,24 @@ func TestBusyKeysOfOnePartitionDoNotStopAnother(t *testing.T) {
 	}
 }
 
+// The records of one key wait behind it. Then the other partitions get backlogs, so that a round of
+// turns takes longer than a handler and its commit.
+func TestBusyKeyDoesNotStopItsPartitionBesideOtherBacklogs(t *testing.T) {
+	const partitions, backlog, quiet = 6, 100, 1000
+	inCluster(t, partitions, func(t *testing.T, c *cluster) {
+		c.produceTo(0, numbered(0, backlog, 1)...)
+		p := c.start(pubsub.Group{Concurrent: 2}, working(400*time.Millisecond, always))
+		settle()
+		for partition := 1; partition < partitions; partition++ {
+			c.produceTo(int32(partition), numbered(partition*backlog, backlog, quiet)...)
+		}
+		settle()
+		c.produceTo(0, numbered(quiet, 1, quiet+1)...)
+		time.Sleep(3 * time.Second)
+		require.Contains(t, p.numbers(), quiet)
+	})
+}
+
 // The healthy keys need a commit after each record, although repeats keep the handler busy.
 func TestFairGivesBusyKeysHalfOfTheTime(t *testing.T) {
 	const down, work = 30, 10 * time.Millisecond
