@@ -43,7 +43,7 @@ type quorumDemo struct {
 func (d *demoRun) runQuorum(ctx context.Context, fourth *demoServer) error {
 	q := &quorumDemo{d, d.servers[0], d.servers[1], d.servers[2], fourth, &writers{lines: sonnetLines()}}
 	d.step("Three servers start. They know only the address of a, and find each other by gossip.")
-	if err := d.startAll(ctx); err != nil {
+	if err := d.startCluster(ctx); err != nil {
 		return err
 	}
 	d.printServers()

@@ -14,7 +14,7 @@ import (
 // runRaft is the demo of -mode cp. It writes all calls to history, also if it fails.
 func (d *demoRun) runRaft(ctx context.Context, history io.Writer) (err error) {
 	d.step("Three servers start. They elect a leader, and store their data on disk.")
-	if err := d.startAll(ctx); err != nil {
+	if err := d.startCluster(ctx); err != nil {
 		return err
 	}
 	d.printServers()
