@@ -108,6 +108,10 @@ func (w *Writer) Unlinked() bool { return w.file.Unlinked() }
 // Spares returns the number of spares.
 func (w *Writer) Spares() int { return len(w.spares) }
 
+// AddSpare gives the Writer a file for its next segment. The file's earlier name must be gone for
+// good, as after Free.
+func (w *Writer) AddSpare(name string) { w.spares = append(w.spares, name) }
+
 // Append writes a record. The payload begins at buffer[PayloadOffset]. The bytes before
 // belong to the Writer. The last segment must have enough room.
 func (w *Writer) Append(buffer []byte) error {

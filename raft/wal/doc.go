@@ -45,7 +45,8 @@
 //
 // The fsync is most of the cost of Save. It takes about the same time for one entry as for
 // a hundred, so the node saves many entries together. The log takes a multiple of
-// Config.SegmentSize on the disk, and the two newest snapshots are kept.
+// Config.SegmentSize on the disk, and the two newest snapshots are kept. [Log.Compact] says
+// which old files are kept for reuse.
 //
 // Files are readable only by their owner. On Windows and Unix, the directory is locked;
 // on other systems it is not. On Windows, Save waits up to 2 s for another program that has

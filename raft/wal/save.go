@@ -2,7 +2,6 @@ package wal
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 
 	"github.com/parley-go/parley/internal/segment"
@@ -74,46 +73,14 @@ func (l *Log) write(b *raft.Batch, sync bool, reserve int64) error {
 
 // beginSegment starts a new segment with space for room bytes of records.
 func (l *Log) beginSegment(room int64) error {
+	if l.writer.Spares() == 0 {
+		if name, ok := l.surplus.take(); ok {
+			l.writer.AddSpare(name)
+		}
+	}
 	if err := l.writer.Begin(encodeHeaderState(l.nextIndex, l.hard), room); err != nil {
 		return err
 	}
 	l.segments = append(l.segments, segmentInfo{number: l.writer.Number(), size: l.writer.Size()})
 	return nil
-}
-
-// Compact removes the segments that have only entries up to index. The Log has up to two
-// snapshots. Compact keeps the entries after the older one, because that snapshot is useless
-// without them, unless Config.DisableSnapshotCheck is set.
-func (l *Log) Compact(index uint64) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.err != nil {
-		return l.err
-	}
-	if l.fs.Gone() { // DiskSpace reports that
-		return nil
-	}
-	if err := l.extendLoaded(0); err != nil { // Load may still follow
-		return err
-	}
-	if l.config.DisableSnapshotCheck {
-		index = min(index, l.snapshots.newestNamed())
-	} else {
-		index = min(index, l.snapshots.oldest())
-	}
-	n := 0
-	var err error
-	for n < len(l.segments)-1 && l.segments[n].last <= index && err == nil {
-		if err = l.writer.Free(l.segments[n].number, l.segments[n].size); err == nil {
-			n++
-		}
-	}
-	if n == 0 {
-		return err
-	}
-	l.segments = append(l.segments[:0], l.segments[n:]...)
-	l.noteRoom()
-	// Sync before the freed files are reused, so that their old names cannot return
-	// after a crash. If the sync fails, it is unknown which names are on the disk.
-	return errors.Join(err, l.fail(l.fs.SyncDir(l.dir)))
 }
