@@ -6,10 +6,13 @@
 // through channels, and share one copy of each command. hashicorp does not encode its messages
 // either, but it counts for the lead.
 //
-// On disk, all of them wait for fdatasync. All have the same timeouts: heartbeats every 50 ms
-// (hashicorp cannot set it, and uses 15 to 30), elections after 150 to 300 ms. Pre-vote and
-// check-quorum are on. The state machine computes a counter and a checksum. The column
-// hashicorp-tuned has batches of up to 1,024 entries and no telemetry.
+// etcd/raft is only the protocol, so the event loop and the transport of its columns are our own code.
+// hashicorp and dragonboat use their own transports in memory.
+//
+// On disk, all of them wait for fdatasync. All have the same timeouts. Unless a table says otherwise,
+// heartbeats come every 50 ms, and elections after 150 to 300 ms. hashicorp cannot set its heartbeats, and
+// sends five to ten in an election timeout. Pre-vote and check-quorum are on. The state machine computes a
+// counter and a checksum. The column hashicorp-tuned has batches of up to 1,024 entries and no telemetry.
 package raft_test
 
 import (
@@ -47,6 +50,10 @@ type settings struct {
 	heartbeat time.Duration // interval
 	election  time.Duration // the shortest timeout; the longest is twice that
 	tick      time.Duration // for implementations with a tick
+
+	// Only groups on disk take snapshots.
+	snapshotEvery int // entries
+	keepEntries   int // before a snapshot
 }
 
 var (
@@ -55,18 +62,17 @@ var (
 )
 
 type impl struct {
-	name    string
-	start   func(settings) (cluster, error)
-	durable bool // has a log on disk
+	name  string
+	start func(settings) (cluster, error)
 }
 
 var impls = []impl{
-	{"parley", startParley, true},
-	{"etcd", startEtcd, true},
-	{"etcd-unencoded/without=encoding", startEtcdUnencoded, true},
-	{"hashicorp", startHashicorp, true},
-	{"hashicorp-tuned", startHashicorpTuned, true},
-	{"dragonboat", startDragonboat, true},
+	{"parley", startParley},
+	{"etcd", startEtcd},
+	{"etcd-unencoded/without=encoding", startEtcdUnencoded},
+	{"hashicorp", startHashicorp},
+	{"hashicorp-tuned", startHashicorpTuned},
+	{"dragonboat", startDragonboat},
 }
 
 // machine is the state machine of all implementations.
@@ -82,18 +88,15 @@ func (m *machine) apply(command []byte) uint64 {
 // BenchmarkPropose has callers on the leader, each of which waits for its command before it
 // proposes the next. The size is that of a command, in bytes. A run lasts half a second.
 //
-// This table measures a start: each run has a new group, and snapshots are switched off for all. In runs of
-// five seconds on disk, the lead is about 2 with 16 bytes and 64 callers, and Parley has no lead with 1 KiB
-// and 1,024 callers. The table Put of the section kv includes snapshots.
+// This table shows the cost of the protocol alone: the logs are in memory, each run has a new group, and
+// snapshots are switched off for all.
 func BenchmarkPropose(b *testing.B) {
-	for _, store := range []string{"memory", "disk"} {
-		for _, size := range []int{16, 1 << 10} {
-			for _, callers := range []int{1, 64, 1024} {
-				for _, i := range impls {
-					b.Run(fmt.Sprintf("store=%s/size=%d/callers=%d/impl=%s", store, size, callers, i.name), func(b *testing.B) {
-						propose(b, i, store == "disk", size, callers)
-					})
-				}
+	for _, size := range []int{16, 1 << 10} {
+		for _, callers := range []int{1, 64, 1024} {
+			for _, i := range impls {
+				b.Run(fmt.Sprintf("store=memory/size=%d/callers=%d/impl=%s", size, callers, i.name), func(b *testing.B) {
+					propose(b, i, size, callers)
+				})
 			}
 		}
 	}
@@ -101,12 +104,12 @@ func BenchmarkPropose(b *testing.B) {
 
 // propose measures runs of a fixed time. A number of commands that package testing chooses can be so
 // small that one pause decides the result. The processor time is that of the whole process.
-func propose(b *testing.B, i impl, disk bool, size, callers int) {
+func propose(b *testing.B, i impl, size, callers int) {
 	runTime := 500 * time.Millisecond
 	if testing.Short() {
 		runTime = 10 * time.Millisecond
 	}
-	c := start(b, i, disk)
+	c := start(b, i, timing)
 	proposeFor(b, c, runTime/10, size, callers) // warms up
 	runtime.GC()
 	var latencies []time.Duration
@@ -121,15 +124,19 @@ func propose(b *testing.B, i impl, disk bool, size, callers int) {
 	}
 	cpu = processor.Time(b) - cpu
 	runtime.ReadMemStats(&after)
-	slices.Sort(latencies)
-	n := len(latencies)
-	b.ReportMetric(0, "ns/op") // op/s is easier to read
 	b.ReportMetric(float64(inTime)/runTime.Seconds()/float64(b.N), "op/s")
-	b.ReportMetric(float64(latencies[n/2])/1e3, "p50-µs")
-	b.ReportMetric(float64(latencies[n*99/100])/1e3, "p99-µs")
-	b.ReportMetric(float64(cpu)/1e3/float64(n), "cpu-µs/op")
-	b.ReportMetric(float64((after.Mallocs-before.Mallocs)/uint64(n)), "allocs/op")
-	b.ReportMetric(float64((after.TotalAlloc-before.TotalAlloc)/uint64(n)), "B/op")
+	reportCosts(b, len(latencies), latencies, cpu, &before, &after)
+}
+
+// reportCosts reports the latency, the processor time and the allocations of a command.
+func reportCosts(b *testing.B, commands int, latencies []time.Duration, cpu time.Duration, before, after *runtime.MemStats) {
+	slices.Sort(latencies)
+	b.ReportMetric(0, "ns/op") // op/s is easier to read
+	b.ReportMetric(float64(latencies[len(latencies)/2])/1e3, "p50-µs")
+	b.ReportMetric(float64(latencies[len(latencies)*99/100])/1e3, "p99-µs")
+	b.ReportMetric(float64(cpu)/1e3/float64(commands), "cpu-µs/op")
+	b.ReportMetric(float64((after.Mallocs-before.Mallocs)/uint64(commands)), "allocs/op")
+	b.ReportMetric(float64((after.TotalAlloc-before.TotalAlloc)/uint64(commands)), "B/op")
 }
 
 // proposeFor runs the callers for a time. It returns the latencies of all commands, and how many
@@ -216,19 +223,7 @@ func failover(b *testing.B, i impl) time.Duration {
 var timing = settings{heartbeat: 50 * time.Millisecond, election: 150 * time.Millisecond, tick: 10 * time.Millisecond}
 
 // start starts a cluster for a benchmark, and waits until it has applied a command.
-func start(b *testing.B, i impl, disk bool) cluster {
-	s := timing
-	if disk {
-		if !i.durable {
-			b.Skip("has no log on disk")
-		}
-		dir, err := os.MkdirTemp(".", "disk") // os.TempDir may be in memory
-		if err != nil {
-			b.Fatal(err)
-		}
-		b.Cleanup(func() { os.RemoveAll(dir) })
-		s.dir = dir
-	}
+func start(b *testing.B, i impl, s settings) cluster {
 	c, err := i.start(s)
 	if err != nil {
 		b.Fatal(err)
@@ -240,6 +235,16 @@ func start(b *testing.B, i impl, disk bool) cluster {
 		b.Fatal("no leader: ", err)
 	}
 	return c
+}
+
+// dirOnDisk returns a directory that is removed after the benchmark. os.TempDir may be in memory.
+func dirOnDisk(b *testing.B) string {
+	dir, err := os.MkdirTemp(".", "disk")
+	if err != nil {
+		b.Fatal(err)
+	}
+	b.Cleanup(func() { os.RemoveAll(dir) })
+	return dir
 }
 
 // folder returns the directory for the log of a node.

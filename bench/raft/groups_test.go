@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/parley-go/parley/bench/internal/processor"
 )
@@ -49,6 +48,7 @@ type groupStarter func(b *testing.B, dir string, count int) groups
 // callers propose commands of 200 bytes to the leaders of random groups. Heartbeats come every 100 ms, and
 // a group takes a snapshot after 10,000 entries. Parley and dragonboat have a log for each group. The
 // column dragonboat-shared has one Pebble log for all groups of a host, with the smallest preset of memory.
+// Each cell runs in a process of its own.
 //
 // This table measures a start: with 10 or 100 groups, a run ends before the first snapshot. The memory is
 // the live heap and the stacks of one host while the logs are still empty. It leaves out what Pebble
@@ -78,9 +78,10 @@ func BenchmarkAgedGroups(b *testing.B) {
 		b.Skip("BENCH_AGED_GROUPS is not set")
 	}
 	compareGroups(b, []int{10, 100}, func(b *testing.B, all groups, hostMiB func() float64) {
+		const callers = 250
 		step := groupSnapshotEntries / len(all)
 		for i, group := range all {
-			age(b, group, groupSnapshotEntries+i*step+step/2)
+			proposeMany(b, group, groupCommandSize, callers, make([]time.Duration, groupSnapshotEntries+i*step+step/2))
 		}
 		aged := hostMiB()
 		all.measureRate(b, groupRunTime)
@@ -88,30 +89,11 @@ func BenchmarkAgedGroups(b *testing.B) {
 	})
 }
 
-// age proposes a number of commands from many callers.
-func age(b *testing.B, group proposer, commands int) {
-	const callers = 250
-	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
-	defer cancel()
-	var running errgroup.Group
-	for caller := range callers {
-		running.Go(func() error {
-			for i := caller; i < commands; i += callers {
-				if err := group.Propose(ctx, make([]byte, groupCommandSize)); err != nil {
-					return err
-				}
-			}
-			return nil
-		})
-	}
-	require.NoError(b, running.Wait())
-}
-
 // compareGroups calls measure with new groups for each count and implementation.
 func compareGroups(b *testing.B, counts []int, measure func(b *testing.B, all groups, hostMiB func() float64)) {
 	for _, count := range counts {
 		run := func(name string, start groupStarter) {
-			b.Run(fmt.Sprintf("groups=%d/impl=%s", count, name), func(b *testing.B) {
+			runInOwnProcess(b, fmt.Sprintf("groups=%d/impl=%s", count, name), func(b *testing.B) {
 				base := liveMiB()
 				all := startGroups(b, start, count)
 				measure(b, all, func() float64 { return (liveMiB() - base) / groupHosts })
@@ -125,10 +107,7 @@ func compareGroups(b *testing.B, counts []int, measure func(b *testing.B, all gr
 
 // startGroups returns when each group has applied a command.
 func startGroups(b *testing.B, start groupStarter, count int) groups {
-	dir, err := os.MkdirTemp(".", "disk") // os.TempDir may be in memory
-	require.NoError(b, err)
-	b.Cleanup(func() { os.RemoveAll(dir) })
-	all := start(b, dir, count)
+	all := start(b, dirOnDisk(b), count)
 	ctx, cancel := context.WithTimeout(b.Context(), time.Minute)
 	defer cancel()
 	for _, group := range all {

@@ -27,6 +27,7 @@ func (m *pmachine) Apply(commands []raft.Command) error {
 }
 
 func (m *pmachine) Snapshot() (func(io.Writer) error, error) {
+	snapshotsTaken.Add(1)
 	return func(io.Writer) error { return nil }, nil
 }
 func (m *pmachine) Restore(io.Reader) error { return nil }
@@ -55,14 +56,15 @@ func startParley(s settings) (cluster, error) {
 		n := &pnode{transport: t}
 		var storage raft.Storage = raft.NewMemoryStorage()
 		if s.dir != "" {
-			if n.log, err = wal.Open(filepath.Join(s.dir, name), wal.Config{SegmentSize: 64 << 20}); err != nil {
+			if n.log, err = wal.Open(filepath.Join(s.dir, name), wal.Config{}); err != nil {
 				return nil, err
 			}
 			storage = n.log
 		}
 		n.Node, err = raft.Start(raft.Config{
 			Transport: t, Storage: storage, StateMachine: &pmachine{}, Voters: names,
-			Heartbeat: s.heartbeat, Election: s.election, DisableSnapshots: true,
+			Heartbeat: s.heartbeat, Election: s.election,
+			DisableSnapshots: s.dir == "", SnapshotEntries: s.snapshotEvery, KeepEntries: s.keepEntries,
 		})
 		if err != nil {
 			return nil, err
