@@ -29,9 +29,10 @@ var snapshotsTaken atomic.Int64
 // between two snapshots.
 //
 // etcd/raft has no storage, so its write-ahead log and its snapshot files are our own code. That log makes one
-// write and one sync for each batch, allocates files of 64 MiB, and deletes old ones in the background.
-// hashicorp uses raft-wal, and checks every 10 to 20 ms whether a snapshot is due. dragonboat uses its log tan.
-// Parley uses raft/wal with its defaults.
+// write and one sync for each batch. It allocates files of 64 MiB in the event loop, reuses none, and deletes
+// old ones in the background. hashicorp uses raft-wal, and checks every 10 to 20 ms whether a snapshot is due.
+// dragonboat uses its log tan. Parley uses raft/wal with its defaults, which reuses most files if the disk has
+// 8 GiB free. Commands of 16 bytes fill hardly a file, so only the rows of 1 KiB show what freeing files costs.
 func BenchmarkProposeOnDisk(b *testing.B) {
 	sizes, callerCounts := []int{16, 1 << 10}, []int{1, 64, 1024}
 	if testing.Short() {

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// maxSurplus is enough for the files that a snapshot frees with the default settings.
+	// maxSurplus is enough for the files that a snapshot usually frees with the default settings.
 	maxSurplus = 48 << 20
 	// surplusLifetime is how long a file waits for its next use.
 	surplusLifetime = 2 * time.Second
