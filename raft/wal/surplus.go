@@ -99,15 +99,20 @@ func (s *surplus) expireLater() {
 	})
 }
 
-// take gives up the oldest file. It does not wait for a deletion.
+// take gives up the oldest file. It does not wait for a deletion. After a failed one it gives up none,
+// because a file that another program holds would fail the log.
 func (s *surplus) take() (name string, ok bool) {
-	number, ok := s.takeUpTo(math.MaxUint64)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stuck {
+		return "", false
+	}
+	number, ok := s.pop(math.MaxUint64)
 	return surplusName(number), ok
 }
 
-func (s *surplus) takeUpTo(newest uint64) (number uint64, ok bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
+// pop removes the oldest number, unless it is above newest. The caller holds mu.
+func (s *surplus) pop(newest uint64) (number uint64, ok bool) {
 	if len(s.numbers) == 0 || s.numbers[0] > newest {
 		return 0, false
 	}
@@ -119,21 +124,23 @@ func (s *surplus) takeUpTo(newest uint64) (number uint64, ok bool) {
 // deleteAll also waits for a timer that is deleting a file.
 func (s *surplus) deleteAll() error { return s.deleteUpTo(math.MaxUint64) }
 
-// deleteUpTo deletes the files up to a number. After an error it keeps them all, so that the next call
-// repeats the work. The Writer passes over a spare that is missing.
+// deleteUpTo deletes the files up to a number. It stops at the first error, which can take seconds on
+// Windows. It then keeps all numbers, so that the next call repeats the work.
 func (s *surplus) deleteUpTo(newest uint64) error {
 	s.deleting.Lock()
 	defer s.deleting.Unlock()
 	var taken []uint64
 	var failure error
-	for {
-		number, ok := s.takeUpTo(newest)
+	for failure == nil {
+		s.mu.Lock()
+		number, ok := s.pop(newest)
+		s.mu.Unlock()
 		if !ok {
 			break
 		}
 		taken = append(taken, number)
 		if err := s.fs.Remove(filepath.Join(s.dir, surplusName(number))); !disk.WasMissing(err) {
-			failure = cmp.Or(failure, err)
+			failure = err
 		}
 	}
 	if len(taken) > 0 { // a file system may hold the space until then

@@ -192,6 +192,23 @@ func TestCompactReportsASurplusThatCannotBeDeleted(t *testing.T) {
 	})
 }
 
+func TestFileThatCannotBeDeletedIsNotReused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, fs := openCounted(t, ampleSpace)
+		attempts := 0
+		fs.beforeDelete = func() error {
+			attempts++
+			return errRefused
+		}
+		l.cycle()
+		awaitExpiry()
+		require.Equal(t, 1, attempts)
+		created := fs.created
+		l.add(3 * 5)
+		require.Equal(t, created+surplusOfACycle, fs.created)
+	})
+}
+
 func TestClosedLogDeletesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, fs := openCounted(t, ampleSpace)
