@@ -143,9 +143,10 @@ func (s *surplus) deleteUpTo(newest uint64) error {
 			failure = err
 		}
 	}
-	if len(taken) > 0 { // a file system may hold the space until then
-		failure = cmp.Or(failure, s.fs.SyncDir(s.dir))
+	if len(taken) == 0 {
+		return nil
 	}
+	failure = cmp.Or(failure, s.fs.SyncDir(s.dir)) // a file system may hold the space until then
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stuck = failure != nil

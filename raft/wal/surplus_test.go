@@ -153,6 +153,8 @@ func TestSurplusLeavesNoTraceInTheUsedSpace(t *testing.T) {
 							l.add(after)
 						}
 					}
+					// A deleted snapshot keeps its space until the next sync, which only one log may make.
+					require.NoError(t, errors.Join(withFS.SyncDir(dir), withoutFS.SyncDir(dir)))
 					end(t, with, withFS)
 					end(t, without, withoutFS)
 					require.Equal(t, withoutFS.Used(), withFS.Used())
@@ -203,6 +205,7 @@ func TestFileThatCannotBeDeletedIsNotReused(t *testing.T) {
 		l.cycle()
 		awaitExpiry()
 		require.Equal(t, 1, attempts)
+		require.NoError(t, l.surplus.deleteUpTo(0), "as a timer whose files were used")
 		created := fs.created
 		l.add(3 * 5)
 		require.Equal(t, created+surplusOfACycle, fs.created)
