@@ -11,7 +11,8 @@ import (
 // without them, unless Config.DisableSnapshotCheck is set.
 //
 // The Log keeps two of the freed files for later entries. If the disk has 8 GiB or more free, it keeps
-// up to 48 MiB more for two seconds. It then deletes in the background those that it has not used.
+// up to 48 MiB more for two seconds, except on Windows. It then deletes in the background those that
+// it has not used.
 func (l *Log) Compact(index uint64) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"math"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"time"
 
@@ -38,12 +39,14 @@ type surplus struct {
 
 	mu      sync.Mutex
 	numbers []uint64 // that the files had as segments, from the oldest to the newest
-	stuck   bool     // a file could not be deleted
+	stuck   bool     // from a failed deletion until all files are deleted
 }
 
 func newSurplus(fs *disk.Watched, dir string, config Config) *surplus {
 	s := &surplus{fs: fs, dir: dir, fileSize: config.SegmentSize}
-	if !machine.Simulated(config.Machine) { // a simulated disk deletes in no time
+	// A simulated disk deletes in no time. On Windows, a virus scanner that holds a renamed file would
+	// fail its reuse.
+	if !machine.Simulated(config.Machine) && runtime.GOOS != "windows" {
 		s.measure = disk.SpaceOf
 	}
 	return s
@@ -100,7 +103,7 @@ func (s *surplus) expireLater() {
 }
 
 // take gives up the oldest file. It does not wait for a deletion. After a failed one it gives up none,
-// because a file that another program holds would fail the log.
+// because a file that cannot be renamed either would fail the log.
 func (s *surplus) take() (name string, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -124,8 +127,8 @@ func (s *surplus) pop(newest uint64) (number uint64, ok bool) {
 // deleteAll also waits for a timer that is deleting a file.
 func (s *surplus) deleteAll() error { return s.deleteUpTo(math.MaxUint64) }
 
-// deleteUpTo deletes the files up to a number. It stops at the first error, which can take seconds on
-// Windows. It then keeps all numbers, so that the next call repeats the work.
+// deleteUpTo deletes the files up to a number. It stops at the first error. It then keeps all numbers,
+// so that the next call repeats the work.
 func (s *surplus) deleteUpTo(newest uint64) error {
 	s.deleting.Lock()
 	defer s.deleting.Unlock()
@@ -149,10 +152,10 @@ func (s *surplus) deleteUpTo(newest uint64) error {
 	failure = cmp.Or(failure, s.fs.SyncDir(s.dir)) // a file system may hold the space until then
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.stuck = failure != nil
-	if s.stuck {
+	if failure != nil {
 		s.numbers = append(taken, s.numbers...)
 	}
+	s.stuck = (s.stuck || failure != nil) && len(s.numbers) > 0
 	return failure
 }
 

@@ -2,8 +2,10 @@ package wal
 
 import (
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -194,22 +196,32 @@ func TestCompactReportsASurplusThatCannotBeDeleted(t *testing.T) {
 	})
 }
 
+// Any of the deletions fails, and then the timer of any earlier file fires.
 func TestFileThatCannotBeDeletedIsNotReused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		l, fs := openCounted(t, ampleSpace)
-		attempts := 0
-		fs.beforeDelete = func() error {
-			attempts++
-			return errRefused
+	for deleted := range surplusOfACycle {
+		for expired := range deleted + 1 {
+			t.Run(fmt.Sprintf("deleted=%d,expired=%d", deleted, expired), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					l, fs := openCounted(t, ampleSpace)
+					attempts := 0
+					fs.beforeDelete = func() error {
+						attempts++
+						if attempts == deleted+1 {
+							return errRefused
+						}
+						return nil
+					}
+					l.cycle()
+					awaitExpiry()
+					require.Equal(t, deleted+1, attempts)
+					require.NoError(t, l.surplus.deleteUpTo(uint64(segment.MaxSpares+expired)))
+					created := fs.created
+					l.add(3 * 5)
+					require.Equal(t, created+surplusOfACycle, fs.created)
+				})
+			})
 		}
-		l.cycle()
-		awaitExpiry()
-		require.Equal(t, 1, attempts)
-		require.NoError(t, l.surplus.deleteUpTo(0), "as a timer whose files were used")
-		created := fs.created
-		l.add(3 * 5)
-		require.Equal(t, created+surplusOfACycle, fs.created)
-	})
+	}
 }
 
 func TestClosedLogDeletesNothing(t *testing.T) {
@@ -267,6 +279,9 @@ func (w *workload) fillSegments(count int) error {
 }
 
 func TestSurplusOnTheRealDisk(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("a log keeps no surplus on Windows")
+	}
 	dir := t.TempDir()
 	if space, err := disk.SpaceOf(dir); err != nil || space.Free < 2*ampleSpace {
 		t.Skip("needs a disk with ample room")
