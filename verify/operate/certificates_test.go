@@ -70,7 +70,7 @@ func (c *cluster) awaitThrownOut(client *tcp.Transport) {
 
 func TestReplaceTheAuthority(t *testing.T) {
 	c := startFilled(t, "raft", "app")
-	c.run(0, "", "parley certs -dir new a b c; mkdir both && cat certs/authority.crt new/authority.crt > both/authority.crt")
+	c.run(0, "", "parley certs -dir new a b c; mkdir both; cat certs/authority.crt new/authority.crt > both/authority.crt")
 	c.run(0, "", "cp both/authority.crt certs/app") // so that only the nodes can end its connections
 	app := c.connectWithOldKey()
 
