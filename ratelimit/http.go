@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// A Store holds a limit for each key. A Keyed[string] is a Store in memory. The
-// packages ratelimit/shared and ratelimit/redis have Stores that several servers share.
+// A Store holds a limit for each key. Keyed[string] and KeyedWindow[string] are Stores in memory.
+// The packages ratelimit/shared and ratelimit/redis have Stores that several servers share.
 type Store interface {
 	// Take takes n tokens of the key, or none if there are too few. It returns an error if
 	// it could not decide.
@@ -35,6 +35,9 @@ type Store interface {
 // at once. t is how many seconds the bucket needs to gain r tokens. After a 429, t is
 // the number of seconds to wait. Because q is rounded down, a small burst understates the limit:
 // 100 a minute with a burst of 1 gives q=1;w=1. With a burst of 100, it gives q=100;w=60.
+//
+// With a sliding window, Retry-After is exact as well. But after an allowed request, t only gives the
+// average pace: a client that has no requests left may have to wait for up to 1.1 periods.
 func Middleware(store Store, key func(*http.Request) string, next http.Handler) http.Handler {
 	return MiddlewareFunc(func(r *http.Request) (Decision, error) {
 		return store.Take(r.Context(), key(r), 1)

@@ -30,13 +30,24 @@ func defaultPrefix(name string) string { return "ratelimit:" + name + ":" }
 // scriptKeys returns the KEYS of take.lua for one call of Take. All begin with the prefix,
 // and all are in the same slot of a cluster.
 func (s *Store) scriptKeys(key, takeID string) []string {
-	bucket := s.config.Prefix + key
+	bucket, derived := namesOf(s.config.Prefix, key)
+	return []string{bucket, derived + "owner", derived + "bucket:" + s.id, derived + "take:" + takeID}
+}
+
+// scriptKeys returns the KEYS of window.lua, like those of a Store.
+func (w *Window) scriptKeys(key, takeID string) []string {
+	_, derived := namesOf(w.config.Prefix, key)
+	return []string{derived + w.suffix, derived + "take:" + takeID}
+}
+
+// namesOf returns the name of a key's bucket, and the beginning of all other names for that key.
+func namesOf(prefix, key string) (bucket, derived string) {
+	bucket = prefix + key
 	tag, ok := sameSlot(bucket)
 	if !ok || len(key) > maxPlainKey || strings.Contains(bucket, reserved) {
-		bucket, tag = fmt.Sprintf("%s%s{%x}", s.config.Prefix, reserved, sha256.Sum256([]byte(key))), ""
+		bucket, tag = fmt.Sprintf("%s%s{%x}", prefix, reserved, sha256.Sum256([]byte(key))), ""
 	}
-	derived := bucket + reserved + tag
-	return []string{bucket, derived + "owner", derived + "bucket:" + s.id, derived + "take:" + takeID}
+	return bucket, bucket + reserved + tag
 }
 
 // unhashedBucket returns the value that releases 1 and 2, which hash no keys, have left for a
