@@ -121,6 +121,30 @@ func TestFailedSyncForgets(t *testing.T) {
 	require.Positive(t, lost)
 }
 
+func TestDroppedCacheLosesOnlyTheDataOfAFailedSync(t *testing.T) {
+	results := map[string]bool{}
+	for seed := range uint64(50) {
+		before, dropped := make([]byte, 3), make([]byte, 3)
+		onDisk, _ := after(t, seed, func(d *faultdisk.Disk, f disk.File) {
+			put(t, f, 0, 'a', 3)
+			require.NoError(t, f.Sync())
+			require.NoError(t, d.SyncDir("d"))
+			put(t, f, 1, 'b', 1)
+			d.FailSync(1)
+			require.ErrorIs(t, f.Sync(), faultdisk.ErrSync)
+			put(t, f, 2, 'c', 1)
+			d.DropCacheIn(1)
+			require.NoError(t, disk.ReadFull(f, before, 0))
+			require.NoError(t, disk.ReadFull(f, dropped, 0))
+			require.NoError(t, f.Sync())
+		})
+		require.Equal(t, "abc", string(before))
+		require.Equal(t, onDisk, dropped)
+		results[string(dropped)] = true
+	}
+	require.Equal(t, map[string]bool{"aac": true, "abc": true}, results)
+}
+
 func TestLieLosesWhatWasSynced(t *testing.T) {
 	lost := 0
 	for seed := range uint64(50) {

@@ -5,5 +5,6 @@
 // can be deleted. A seed decides about everything.
 //
 // For each file, the disk has the contents that programs read, which correspond to the
-// cache of the operating system, and the contents that were synced.
+// cache of the operating system, and the contents that were synced. Data that a failed sync has
+// lost can be read until the cache is dropped.
 package faultdisk

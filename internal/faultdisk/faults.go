@@ -11,6 +11,7 @@ type faults struct {
 	syncsUntilFailure   int   // syncs until one fails; 0: none fails
 	writesUntilFailure  int   // writes until one fails; 0: none fails
 	createsUntilFailure int   // calls of Create until one fails; 0: none fails
+	readsUntilDrop      int   // reads until the cache is dropped; 0: it stays
 	ignoreSyncs         bool  // Sync does nothing
 	capacity            int64 // in bytes; 0: no limit
 	full                bool  // no file can grow, whatever is removed
@@ -40,12 +41,26 @@ func (d *Disk) countChange() (crash bool) {
 	return d.down
 }
 
+// countRead is called after each read.
+func (d *Disk) countRead() {
+	if !countDown(&d.fault.readsUntilDrop) {
+		return
+	}
+	for _, n := range d.names { // any order: the files are independent
+		n.dropCache()
+	}
+}
+
 // CrashIn makes the machine crash during the n-th change from now. 0 cancels that.
 // Writes, allocations, truncations, syncs and changes of names count.
 func (d *Disk) CrashIn(n int) { d.withLock(func() { d.fault.crashIn = n }) }
 
 // FailSync makes the n-th sync from now fail, of a file or a directory.
 func (d *Disk) FailSync(n int) { d.withLock(func() { d.fault.syncsUntilFailure = n }) }
+
+// DropCacheIn drops the cache after the n-th read from now, as a kernel does that needs memory. 0
+// cancels that. Later reads no longer return the data that a failed sync has lost.
+func (d *Disk) DropCacheIn(n int) { d.withLock(func() { d.fault.readsUntilDrop = n }) }
 
 // FailWrite makes the n-th write from now fail, after some of its bytes.
 func (d *Disk) FailWrite(n int) { d.withLock(func() { d.fault.writesUntilFailure = n }) }

@@ -58,6 +58,16 @@ func (n *node) failSync(d *Disk) {
 	n.unsynced = nil
 }
 
+// dropCache reads the contents from the disk again. The length and the unsynced changes stay.
+func (n *node) dropCache() {
+	content := slices.Clone(n.synced)
+	for _, c := range n.unsynced {
+		content = applyChange(content, c)
+	}
+	clear(n.cache)
+	copy(n.cache, content)
+}
+
 type file struct {
 	disk     *Disk
 	node     *node
@@ -85,6 +95,7 @@ func (f *file) ReadAt(p []byte, at int64) (int, error) {
 		return 0, io.EOF
 	}
 	n := copy(p, f.node.cache[at:])
+	f.disk.countRead()
 	if n < len(p) {
 		return n, io.EOF
 	}
