@@ -1,6 +1,7 @@
 package gossip_test
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -40,11 +41,32 @@ func (p podTransport) Send(to, service string, body []byte) error {
 	return p.Transport.Send(to, service, body)
 }
 
+func (p podTransport) Identify(_ context.Context, address string) (string, error) {
+	for name, present := range p.present.Range {
+		if present == address {
+			return name.(string), nil
+		}
+	}
+	return "", transport.ErrUnreachable
+}
+
 func deploy(t *testing.T, config sim.Config, f func(t *testing.T, d *deployment)) {
 	config.Trace = 1
 	sim.Run(t, config, func(w *sim.World) {
 		f(w.T(), &deployment{World: w, config: gossip.Config{Seeds: []string{"a"}}, pods: map[string]*gossip.Cluster{}})
 	})
+}
+
+// discover makes the pods find each other through a headless service instead of seeds.
+func (d *deployment) discover() {
+	d.config.Seeds = nil
+	d.config.Cluster = "test"
+	d.config.Discover = func(context.Context) (records []string, _ error) {
+		for _, address := range d.addresses.Range {
+			records = append(records, address.(string))
+		}
+		return records, nil
+	}
 }
 
 // start starts pods.
@@ -76,6 +98,7 @@ func (d *deployment) startNew() string {
 func (d *deployment) kill(names ...string) {
 	for _, name := range names {
 		d.Crash(name)
+		d.addresses.Delete(name)
 		delete(d.pods, name)
 	}
 }

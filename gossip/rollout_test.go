@@ -275,3 +275,31 @@ func TestSmallerSideOfAYoungClusterGetsNoQuorum(t *testing.T) {
 		})
 	})
 }
+
+func TestNodeThatJoinsThroughOneThatHasLeftDoesNotCountIt(t *testing.T) {
+	deploy(t, sim.Config{}, func(t *testing.T, d *deployment) {
+		d.discover()
+		d.start("old")
+		time.Sleep(15 * time.Second)
+		require.NoError(t, d.pods["old"].Leave(t.Context()))
+		time.Sleep(2 * time.Second)
+		d.start("new")
+		time.Sleep(2 * time.Second)
+		require.NoError(t, d.pods["new"].CheckReady(t.Context()))
+	})
+}
+
+func TestNodeThatHasLeftStillCountsTheOtherSide(t *testing.T) {
+	deploy(t, sim.Config{}, func(t *testing.T, d *deployment) {
+		d.start("a", "b", "c", "d", "e")
+		time.Sleep(10 * time.Second)
+		d.Partition([]string{"a", "b", "new"}, []string{"c", "d", "e"})
+		time.Sleep(20 * time.Second)
+		require.NoError(t, d.pods["b"].Leave(t.Context()))
+		require.NoError(t, d.pods["a"].Leave(t.Context()))
+		time.Sleep(40 * time.Second)
+		d.start("new")
+		time.Sleep(5 * time.Second)
+		require.ErrorContains(t, d.pods["new"].CheckReady(t.Context()), "sees 1 of 4 members")
+	})
+}
