@@ -383,3 +383,27 @@ func TestViewsDropAForgottenMember(t *testing.T) {
 		require.False(t, a.HasQuorum())
 	})
 }
+
+func TestReadySaysWhyOneOfSeveralSeedsWaits(t *testing.T) {
+	for name, test := range map[string]struct {
+		config      gossip.Config
+		needsSecond bool
+	}{
+		"one of two seeds":     {gossip.Config{Seeds: []string{"a", "b"}}, true},
+		"no seed itself":       {gossip.Config{Seeds: []string{"b", "c"}}, false},
+		"waits for MinMembers": {gossip.Config{Seeds: []string{"a"}, MinMembers: 2}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			deploy(t, sim.Config{}, func(t *testing.T, d *deployment) {
+				d.config = test.config
+				d.config.SurviveAlone = true // which starts no node alone
+				d.start("a")
+				ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
+				defer cancel()
+				err := d.pods["a"].Ready(ctx)
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+				require.Equal(t, test.needsSecond, strings.Contains(err.Error(), "needs a second node"), err)
+			})
+		})
+	}
+}
