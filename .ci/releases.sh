@@ -24,30 +24,56 @@ unpack() {
 	mv "$part" "$tree"
 }
 
-# build_kv RELEASE builds $work/RELEASE/kv.
-build_kv() {
+# cached RELEASE FUNCTION INPUT... sets made to a folder that "FUNCTION RELEASE FOLDER" has filled.
+# The folder is kept between runs, until the function, an input file or the toolchain changes.
+cached() {
+	local key part
 	unpack "$1"
-	go -C "$tree/examples" build -o "$work/$1/kv" ./kv
+	key=$({ declare -f "$2" && go env GOVERSION GOOS GOARCH GOFLAGS GOEXPERIMENT CGO_ENABLED && git hash-object "${@:3}"; } | git hash-object --stdin)
+	made=$tree.$2/$key
+	[ ! -d "$made" ] || return 0
+	mkdir -p "$tree.$2"
+	find "$tree.$2" -mindepth 1 -maxdepth 1 -mtime +7 -exec rm -rf {} +
+	part=$(mktemp -d "$made.XXXXXX")
+	"$2" "$1" "$part"
+	mv "$part" "$made"
 }
+
+# programs_of RELEASE sets made to a folder with its kv, and with storeddata built against it.
+programs_of() { cached "$1" build_programs verify/storeddata/*; }
+
+build_programs() {
+	rm -rf "$tree/examples/storeddata"
+	cp -R verify/storeddata "$tree/examples"
+	go -C "$tree/examples" build -tags "at_$1" -ldflags=-w -o "$2/" ./kv ./storeddata
+}
+
+list_names() { .ci/operator-names "$tree" >"$2/names"; }
 
 # .ci/api-conflicts lists the names in which two releases contradict each other.
 step_api() {
 	has_history || return 0
-	local release m
+	local release m copies
 	go -C tools build -o "$bin/" ./apidiff
 	.ci/operator-names . >"$work/names"
+	: >"$work/changes"
+	: >"$work/copies"
 	for release in $releases; do
-		unpack "$release"
-		.ci/operator-names "$tree" >"$work/released-names"
-		comm -23 "$work/released-names" "$work/names" | sed 's/$/: removed/' >"$work/changes"
+		cached "$release" list_names .ci/operator-names
+		echo "$release has $(wc -l <"$made/names") names for operators"
+		sort -u "$made/names" | comm -23 - "$work/names" | sed "s/.*/$release &: removed/" >>"$work/changes"
 		for m in . $(cd "$tree" && find . -mindepth 3 -name go.mod ! -path './bench/*' | sed 's#/go.mod$##'); do
-			"$bin/apidiff" "$(go list -m)" "$tree/$m" "$top/$m" >>"$work/changes"
+			printf '%s\t%s\n' "$m" "$release=$tree/$m" >>"$work/copies"
 		done
-		if sed "s/^/$release /" "$work/changes" | grep -vxFf .ci/api-conflicts; then
-			return 1
-		fi
-		echo "ok the API of $release, and its $(wc -l <"$work/released-names") names for operators"
 	done
+	for m in $(cut -f 1 "$work/copies" | sort -u); do
+		mapfile -t copies < <(awk -F '\t' -v m="$m" '$1 == m { print $2 }' "$work/copies")
+		"$bin/apidiff" "$(go list -m)" "$top/$m" "${copies[@]}" >>"$work/changes"
+	done
+	if grep -vxFf .ci/api-conflicts "$work/changes"; then
+		return 1
+	fi
+	echo "ok those names, and the API of $(wc -l <"$work/copies") released modules"
 }
 
 # Golden files of formats are only added. Each release has passed this step, so the last one has all.
@@ -69,29 +95,26 @@ read_data_with() {
 	GOTOOLCHAIN=$1 go -C examples build -o "$work/checkout/kv" ./kv
 	GOTOOLCHAIN=$1 go -C verify build -o "$work/checkout/" ./storeddata
 	for release in $releases; do
-		build_kv "$release"
-		rm -rf "$tree/examples/storeddata"
-		cp -R verify/storeddata "$tree/examples"
-		go -C "$tree/examples" build -tags "at_$release" -o "$work/$release/" ./storeddata
-		"$work/$release/storeddata" list >"$work/kinds"
+		programs_of "$release"
+		"$made/storeddata" list >"$work/kinds"
 		count=0
 		for kind in $(cat "$work/kinds"); do
-			opens_whole "$release" "$kind" || { echo "$kind of $release does not open whole"; return 1; }
+			opens_whole "$made" "$kind" || { echo "$kind of $release does not open whole"; return 1; }
 			count=$((count + 1))
 		done
 		echo "ok $count kinds of data of $release"
 	done
 	for kind in $("$work/checkout/storeddata" list | grep -vxFf "$work/kinds"); do
-		opens_whole checkout "$kind" || { echo "the new kind $kind does not open whole"; return 1; }
+		opens_whole "$work/checkout" "$kind" || { echo "the new kind $kind does not open whole"; return 1; }
 		echo "ok the new kind $kind"
 	done
 }
 
-# opens_whole RELEASE KIND
+# opens_whole FOLDER KIND writes with the programs in the folder, and reads with those of the checkout.
 opens_whole() {
 	local folder
 	folder=$(mktemp -d -p "$work") &&
-		"$work/$1/storeddata" write "$2" "$folder" >"$work/written" && [ -s "$work/written" ] &&
+		"$1/storeddata" write "$2" "$folder" >"$work/written" && [ -s "$work/written" ] &&
 		"$work/checkout/storeddata" read "$2" "$folder" >"$work/read" &&
 		diff "$work/written" "$work/read"
 }
@@ -100,8 +123,8 @@ step_upgrade() {
 	has_history || return 0
 	local release
 	release=$(tail -n 1 .ci/releases)
-	build_kv "$release"
-	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' ./kv -released-kv "$work/$release/kv"
+	programs_of "$release"
+	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' ./kv -released-kv "$made/kv"
 	unpack 4d618e6 # the only release whose pbft writes snapshots of version 1
 	go -C "$tree/verify" test -c -o "$work/4d618e6/pbft" ./pbft
 	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' ./pbft -released-pbft "$work/4d618e6/pbft"

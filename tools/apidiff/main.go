@@ -1,6 +1,8 @@
-// Command apidiff prints the incompatible changes between two copies of a module, one a line.
+// Command apidiff prints the incompatible changes between older copies of a module and a new one.
 //
-//	apidiff IMPORT-PREFIX OLD-FOLDER NEW-FOLDER
+//	apidiff IMPORT-PREFIX NEW-FOLDER NAME=OLD-FOLDER...
+//
+// Each line has the name of an older copy and one change.
 //
 // It uses the library golang.org/x/exp/apidiff, and corrects one thing. If a type has moved
 // to another package and left an alias, the library reports every use of the type, although these
@@ -57,10 +59,24 @@ func movedTo(before, after *types.Package, name string) *types.Package {
 var changed = regexp.MustCompile(`: changed from (.*) to (.*)$`)
 
 func main() {
-	if len(os.Args) != 4 {
-		log.Fatal("usage: apidiff IMPORT-PREFIX OLD-FOLDER NEW-FOLDER")
+	const usage = "usage: apidiff IMPORT-PREFIX NEW-FOLDER NAME=OLD-FOLDER..."
+	if len(os.Args) < 4 {
+		log.Fatal(usage)
 	}
-	prefix, old, now := os.Args[1]+"/", load(os.Args[2]), load(os.Args[3])
+	prefix, now := os.Args[1]+"/", load(os.Args[2])
+	for _, argument := range os.Args[3:] {
+		name, folder, ok := strings.Cut(argument, "=")
+		if !ok {
+			log.Fatal(usage)
+		}
+		for _, change := range compare(load(folder), now) {
+			fmt.Println(name, strings.ReplaceAll(change, prefix, ""))
+		}
+	}
+}
+
+// compare returns the incompatible changes of the public packages.
+func compare(old, now map[string]*types.Package) (changes []string) {
 	var lines, moved, plain []string
 	for path, before := range old {
 		if before.Name() == "main" || slices.Contains(strings.Split(path, "/"), "internal") {
@@ -96,6 +112,7 @@ func main() {
 		if m != nil && m[1] == m[2] && slices.ContainsFunc(moved, func(name string) bool { return strings.Contains(m[1], name) }) {
 			continue
 		}
-		fmt.Println(strings.ReplaceAll(line, prefix, ""))
+		changes = append(changes, line)
 	}
+	return changes
 }
