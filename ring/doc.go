@@ -9,7 +9,7 @@
 //		ring.Node{Name: "c", Zone: "eu-3"})
 //	...
 //	owner, ok := r.Owner("user:42")          // the node for this key
-//	replicas := r.Owners(nil, "user:42", 2)  // two nodes, in different zones
+//	replicas := r.Owners(nil, "user:42", 2)  // two nodes in different zones, or fewer if the ring has fewer
 //	err = r.Add(ring.Node{Name: "d"})
 //
 // # Choosing a partitioner
