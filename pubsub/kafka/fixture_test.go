@@ -48,6 +48,7 @@ type cluster struct {
 
 	commits, longestMetadata atomic.Int64
 	fetches                  atomic.Int64
+	commitTime               atomic.Int64 // of each commit
 	commitDelay              atomic.Int64 // once, for the next commit
 	fetchDelay               atomic.Int64 // see onFetch
 	lostFrom                 atomic.Int64 // the offset from which a new leader lacks the records of the old one
@@ -73,6 +74,7 @@ func inCluster(t *testing.T, partitions int32, test func(*testing.T, *cluster), 
 			time.Sleep(time.Minute)
 		})
 		c.opts = []kgo.Opt{kgo.SeedBrokers(c.ListenAddrs()...), kgo.Dialer(c.network.DialContext), kgo.DisableClientMetrics()}
+		c.commitTime.Store(int64(commitLinger))
 		c.ControlKey(int16(kmsg.OffsetCommit), c.onCommit)
 		c.fetchDelay.Store(int64(time.Millisecond))
 		c.ControlKey(int16(kmsg.Fetch), c.onFetch)
@@ -93,8 +95,9 @@ func (c *cluster) onCommit(request kmsg.Request) (kmsg.Response, error, bool) {
 			}
 		}
 	}
-	delay := max(commitLinger, time.Duration(c.commitDelay.Swap(0)))
-	if delay > commitLinger {
+	usual := time.Duration(c.commitTime.Load())
+	delay := max(usual, time.Duration(c.commitDelay.Swap(0)))
+	if delay > usual {
 		c.delayedCommit.Store(new(*request.(*kmsg.OffsetCommitRequest)))
 	}
 	c.SleepControl(func() { time.Sleep(delay) })

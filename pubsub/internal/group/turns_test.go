@@ -144,6 +144,22 @@ func TestLongRepeatWithinItsShareLeavesNoDebt(t *testing.T) {
 	require.Equal(t, p.now, p.used[repeat], "the message has never waited")
 }
 
+func TestHandlersThatAreKeptFreeUseUpTheTurnOfFirstDeliveries(t *testing.T) {
+	p := newPool(1)
+	p.duration = func(Message) int64 { return 6e9 }
+	p.addRepeats(1)
+	p.step()
+	require.Equal(t, int64(math.MaxInt64), p.KeptUntil())
+
+	p.KeepFree(3)
+	until := p.KeptUntil()
+	require.InDelta(t, 8e9, until, 1)
+	p.Tick(until - 1)
+	require.True(t, p.Yields(Message{Offset: 1}))
+	p.Tick(until)
+	require.False(t, p.Yields(Message{Offset: 1}))
+}
+
 func TestRepeatWaitsForALimitedSearch(t *testing.T) {
 	p := newPool(1)
 	p.key, p.repeats[1] = 1, true
