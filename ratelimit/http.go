@@ -69,13 +69,24 @@ func MiddlewareFunc(decide func(*http.Request) (Decision, error), next http.Hand
 // denied request Retry-After. Use it to write a response of your own, for example in JSON.
 func (d Decision) SetHeaders(header http.Header) {
 	if d.Limit.Events > 0 && d.Limit.Period > 0 {
-		var buffer [96]byte
-		header.Add("RateLimit-Policy", string(d.appendPolicy(buffer[:0])))
-		header.Add("RateLimit", string(d.appendRemaining(buffer[:0])))
+		var buffer [128]byte
+		policy := d.appendPolicy(buffer[:0])
+		both := string(d.appendRemaining(policy))
+		values := []string{both[:len(policy)], both[len(policy):]} // two allocations for both fields
+		addField(header, "Ratelimit-Policy", values[:1:1])
+		addField(header, "Ratelimit", values[1:])
 	}
 	if !d.Allowed && d.RetryAfter != Never {
 		header.Set("Retry-After", strconv.FormatInt(max(1, ceilSeconds(d.RetryAfter)), 10))
 	}
+}
+
+// addField is like header.Add, for a name in its canonical form. The header may keep the slice.
+func addField(header http.Header, name string, values []string) {
+	if earlier := header[name]; len(earlier) > 0 {
+		values = append(earlier, values...)
+	}
+	header[name] = values
 }
 
 // maxInteger is the largest integer in a structured field (RFC 9651, section 3.3.1).
