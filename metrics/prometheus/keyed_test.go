@@ -15,6 +15,7 @@ import (
 
 	"github.com/parley-go/parley/breaker"
 	metrics "github.com/parley-go/parley/metrics/prometheus"
+	"github.com/parley-go/parley/ratelimit"
 )
 
 // openKeys returns the metrics of a Keyed whose breakers for these keys are open.
@@ -48,6 +49,18 @@ func TestTotalsOfAKeyedIncludeEvictedKeys(t *testing.T) {
 	c := metrics.New()
 	require.NoError(t, c.Add("shop", k, stats[breaker.Stats]{}))
 	require.Contains(t, text(t, c), `parley_breaker_calls_total{keyed="true",name="shop",outcome="failure"} 10`)
+}
+
+func TestKeyedWindowReportsItsKeys(t *testing.T) {
+	w, err := ratelimit.NewKeyedWindow[int](ratelimit.KeyedConfig{Limit: ratelimit.Per(100, time.Hour), MaxKeys: 2})
+	require.NoError(t, err)
+	for key := range 5 {
+		w.Allow(key)
+	}
+	c := metrics.New()
+	require.NoError(t, c.Add("shop", w))
+	require.Contains(t, text(t, c), `parley_ratelimit_keys{name="shop"} 2`)
+	require.Contains(t, text(t, c), `parley_ratelimit_evicted_early_keys_total{name="shop"} 3`)
 }
 
 func TestSeriesOfOpenKeysAreLimited(t *testing.T) {

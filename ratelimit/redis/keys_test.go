@@ -33,7 +33,7 @@ func hourly(t *testing.T, client goredis.Scripter, n int, config redis.Config) *
 }
 
 // remaining takes a token of the key, and returns how many remain.
-func remaining(t *testing.T, s *redis.Store, key string) int {
+func remaining(t *testing.T, s ratelimit.Store, key string) int {
 	t.Helper()
 	d, err := s.Take(t.Context(), key, 1)
 	require.NoError(t, err)

@@ -1,6 +1,7 @@
 package redis_test
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"sync"
@@ -71,20 +72,36 @@ func (m *move) end() {
 	m.setSlot(m.from, "NODE", m.toID)
 }
 
+// A refundingStore takes one token too many, and refunds it.
+type refundingStore struct{ *redis.Store }
+
+func (s refundingStore) Take(ctx context.Context, key string, n int) (ratelimit.Decision, error) {
+	d, err := s.Store.Take(ctx, key, n+1)
+	if err != nil {
+		return d, err
+	}
+	d.Remaining++
+	return d, s.Refund(ctx, key, 1)
+}
+
 // Two limits use the same names for their buckets, and all keys are in one slot. Each step of the
-// move runs while calls are running, and no bucket may gain or lose a token.
+// move runs while calls are running, and no bucket or window may gain or lose a token.
 func TestLimitsWorkWhileTheirSlotMoves(t *testing.T) {
 	const users, callsPerStep = 8, 3
 	addresses := startCluster(t)
 	client := goredis.NewClusterClient(&goredis.ClusterOptions{Addrs: addresses, ReadTimeout: longTimeout})
 	defer func() { _ = client.Close() }()
-	var stores []*redis.Store
+	var stores []ratelimit.Store
 	bursts := []int{100, 200}
 	for _, burst := range bursts {
 		s, err := redis.New(client, redis.Config{Limit: ratelimit.Per(1, time.Hour), Burst: burst, Timeout: longTimeout})
 		require.NoError(t, err)
 		stores = append(stores, s)
 	}
+	refunding, err := redis.New(client, redis.Config{Name: "refunds", Limit: ratelimit.Per(1, time.Hour), Burst: 400, Timeout: longTimeout})
+	require.NoError(t, err)
+	stores = append(stores, newWindow(t, client, 300, time.Hour), refundingStore{refunding})
+	bursts = append(bursts, 300, 400)
 	m := newMove(t, addresses, "{b}")
 	steps := []func(){
 		func() {},

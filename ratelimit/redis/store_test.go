@@ -37,7 +37,7 @@ func connect(t testing.TB, config redis.Config) (*goredis.Client, *redis.Store) 
 	return client, store
 }
 
-func take(t testing.TB, s *redis.Store, n int) ratelimit.Decision {
+func take(t testing.TB, s ratelimit.Store, n int) ratelimit.Decision {
 	t.Helper()
 	d, err := s.Take(t.Context(), "k", n)
 	require.NoError(t, err)
