@@ -124,10 +124,7 @@ func BenchmarkMillionKeys(b *testing.B) {
 	if testing.Short() {
 		count = 10_000
 	}
-	keys := make([]string, count)
-	for i := range keys {
-		keys[i] = fmt.Sprintf("user:%08d", i)
-	}
+	keys := userKeys(count)
 	impls := newKeyedLimiters(b, 1000, 1000, time.Hour, count)
 	type filled struct {
 		name        string
