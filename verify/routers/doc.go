@@ -4,7 +4,7 @@
 // (the middleware of Parley) and handlers. Each router must give the statuses, bodies, runs and
 // counts that net/http gives. To run one combination:
 //
-//	go test ./routers -run 'TestRoutersAgree/HTTP1/gin/compression_outside/Breaker/declined'
+//	go test ./routers -run 'TestRoutersAgree/HTTP1/gin/all_outside/Breaker/declined'
 //
 // The tests TestWrapChangesNothing... compare each service with the same one without Wrap, beside
 // the real middleware of gin and echo. A row is named neighbour/side of the neighbour/handler/mode,
