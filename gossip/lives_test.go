@@ -114,27 +114,30 @@ func (l life) run(t *testing.T, d *deployment) {
 		s.do(r, s.ending)
 	}
 	r.pass(drainTime + settleTime)
-	for _, name := range r.members {
-		checkMember(t, r, name)
+	for _, name := range r.running() {
+		if r.pods[name].Status().Joined {
+			checkMember(t, r, name)
+		} else {
+			checkWaitingPod(t, r, name)
+		}
 	}
+}
+
+func checkWaitingPod(t *testing.T, r *replicaSet, name string) {
+	require.True(t, r.lacksContact(name), "%s has not joined", name)
+	require.Empty(t, r.views[name].last())
+	require.False(t, r.pods[name].HasQuorum())
 }
 
 func checkMember(t *testing.T, r *replicaSet, name string) {
 	cluster, view := r.pods[name], r.views[name].last()
-	status := cluster.Status()
-	if !status.Joined {
-		require.True(t, r.lacksContact(name), "%s has not joined", name)
-		require.Empty(t, view)
-		require.False(t, cluster.HasQuorum())
-		return
-	}
-	require.Equal(t, r.running(), names(cluster), "the members of %s", name)
+	require.Equal(t, r.joined(), names(cluster), "the members of %s", name)
 	promised := r.hasMajority() && !r.replacedTooSoon
 	if promised {
 		require.NoError(t, cluster.CheckReady(t.Context()), name)
 	}
-	if promised || len(r.members) > 1 || r.config.SurviveAlone {
-		require.Equal(t, r.running(), view, "the view of %s", name)
+	if promised || len(r.joined()) > 1 || r.config.SurviveAlone {
+		require.Equal(t, r.joined(), view, "the view of %s", name)
 	}
 	if r.lostLast != "" {
 		require.False(t, cluster.HasQuorum(), "%s cannot tell the crash from a partition", name)

@@ -26,7 +26,7 @@ const (
 	settleTime   = 80 * time.Second // longer than any timeout of the protocol, except for ForgetAfter
 )
 
-// A replicaSet scales and replaces the pods of a deployment. From those changes alone, it works out
+// A replicaSet scales and replaces the pods of a deployment. From those changes, it works out
 // which conditions of docs/guarantees.md still hold.
 type replicaSet struct {
 	*deployment
@@ -40,7 +40,13 @@ type replicaSet struct {
 	replacedTooSoon bool      // the only member was replaced before staleUntil
 }
 
-func (r *replicaSet) hasMajority() bool { return len(r.members) > len(r.failed) }
+// joined returns the sorted names of the members that do not wait for a seed.
+func (r *replicaSet) joined() []string {
+	waits := func(name string) bool { return !r.pods[name].Status().Joined }
+	return slices.DeleteFunc(slices.Sorted(slices.Values(r.members)), waits)
+}
+
+func (r *replicaSet) hasMajority() bool { return len(r.joined()) > len(r.failed) }
 
 // nextName returns a new name with Discover. Otherwise it returns the first name that no member has, so
 // that the seeds return.
@@ -61,6 +67,7 @@ func (r *replicaSet) add(name string) {
 	case len(r.pods) == 0: // no pod remembers the cluster
 		r.failed = nil
 		r.replacedTooSoon = false
+	case r.lacksSeed(name): // the pod cannot join, so it replaces no member
 	case i >= 0:
 		r.failed = slices.Delete(r.failed, i, i+1)
 	case len(r.failed) > 0 && r.hasMajority():
@@ -92,12 +99,18 @@ func (r *replicaSet) addAndWait(name string) {
 
 // lacksContact reports whether Ready may wait, because the seeds lead a pod to no other member.
 func (r *replicaSet) lacksContact(name string) bool {
-	isSeed := func(name string) bool { return slices.Contains(r.config.Seeds, name) }
-	if isSeed(name) {
+	if r.isSeed(name) {
 		return len(r.config.Seeds) > 1 && len(r.members) == 1
 	}
-	return r.config.Discover == nil && !slices.ContainsFunc(r.members, isSeed)
+	return r.lacksSeed(name)
 }
+
+// lacksSeed reports whether a pod needs a seed, and none of them is a member.
+func (r *replicaSet) lacksSeed(name string) bool {
+	return r.config.Discover == nil && !r.isSeed(name) && !slices.ContainsFunc(r.members, r.isSeed)
+}
+
+func (r *replicaSet) isSeed(name string) bool { return slices.Contains(r.config.Seeds, name) }
 
 // end ends a member.
 func (r *replicaSet) end(name string, how ending) {
