@@ -395,3 +395,14 @@ func TestPanicBetweenAcquireAndDoneIsAFailure(t *testing.T) {
 	})
 	require.Equal(t, breaker.Open, b.State())
 }
+
+func TestErrRejectedItselfIsAnOrdinaryFailure(t *testing.T) {
+	for returned, failures := range map[error]uint64{breaker.ErrRejected: 1, breaker.ErrFull: 0} {
+		t.Run(returned.Error(), func(t *testing.T) {
+			b := newBreaker(t, breaker.Config{})
+			err := breaker.Run(t.Context(), b, func(context.Context) error { return returned })
+			require.ErrorIs(t, err, breaker.ErrRejected)
+			require.Equal(t, failures, b.Stats().Failures)
+		})
+	}
+}
