@@ -40,7 +40,8 @@ func GuardUnary(g breaker.Guard) grpc.UnaryClientInterceptor {
 }
 
 // GuardStream is GuardUnary for streams. A breaker.Breaker counts a success when the caller
-// receives the first message. For other guards, a stream is a running call until it ends.
+// receives the first message, so a stream that stays unread until its deadline is a failure.
+// For other guards, a stream is a running call until it ends.
 // Do not share a guard between long streams and unary calls: see Long streams in the package comment.
 func GuardStream(g breaker.Guard) grpc.StreamClientInterceptor {
 	var outage outageFilter
