@@ -86,3 +86,34 @@ func TestFailedResponseIsReturnedIfTheHedgeIsRejected(t *testing.T) {
 		})
 	}
 }
+
+// A contextErrorBody returns the error of its request's context from Close.
+type contextErrorBody struct {
+	io.Reader
+	req *http.Request
+}
+
+func (b contextErrorBody) Close() error { return b.req.Context().Err() }
+
+// From Go 1.27 on, the transport then keeps the connection.
+func TestUnreadBodyIsClosedBeforeItsRequestIsCancelled(t *testing.T) {
+	var sent *http.Request
+	next := roundTrip(func(req *http.Request) (*http.Response, error) {
+		sent = req
+		return &http.Response{StatusCode: http.StatusOK, ProtoMajor: 1, Body: contextErrorBody{strings.NewReader("x"), req}}, nil
+	})
+	for name, transport := range map[string]http.RoundTripper{
+		"retry":          retry.RoundTripper(retry.Policy{}, next),
+		"AttemptTimeout": retry.RoundTripper(retry.Policy{AttemptTimeout: time.Second}, next),
+		"hedge":          retry.HedgeRoundTripper(retry.HedgePolicy{}, next),
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				resp, err := transport.RoundTrip(request(t, http.MethodGet, ""))
+				require.NoError(t, err)
+				require.NoError(t, resp.Body.Close())
+				require.Error(t, sent.Context().Err())
+			})
+		})
+	}
+}
