@@ -44,7 +44,10 @@ step_arm64() {
 
 newest_go=go1.27.3 # the go command downloads it
 
-step_newest-go() { GOTOOLCHAIN=$newest_go step_test; }
+step_newest-go() {
+	GOTOOLCHAIN=$newest_go step_test
+	GOTOOLCHAIN=$newest_go go -C verify test -count=1 ./roundtrippers # its oracle is net/http, which changes
+}
 
 step_newest-go-all() {
 	local race=() # .ci/race.sh cannot repair the race detector of a downloaded toolchain
