@@ -58,6 +58,7 @@ step_long() {
 	go test -count=1 -timeout 1h ./server -run AcrossRestarts -long
 	go test -count=1 ./admin -run '^TestStatusOfManyGroups$' -groups 1500
 	go test -count=1 ./crdt/replicate -run Enumerated -exhaustive
+	go test -count=1 -timeout 1h ./gossip -run '^TestLivesOfFewReplicas$' -exhaustive
 	go -C verify test -count=1 -timeout 1h ./pbft -rounds 4
 	go test -count=1 -timeout 1h ./lb -run '^TestFailover' -exhaustive
 	go -C pubsub/jetstream test -count=1 -timeout 1h -parallel 8 . -faults 500 -oldgroups
