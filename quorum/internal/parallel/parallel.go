@@ -7,10 +7,11 @@ package parallel
 import (
 	"cmp"
 	"errors"
-	"runtime"
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/parley-go/parley/internal/wait"
 
 	"golang.org/x/sync/errgroup"
 )
@@ -27,7 +28,7 @@ func Each[T any](elements []T, f func(i int, element T) error) error {
 	var returned atomic.Int64
 	for first := range min(maxGoroutines, len(elements)) {
 		calls.Go(func() (err error) {
-			growStack()
+			wait.GrowStack()
 			for i := first; i < len(elements); i += maxGoroutines {
 				err = cmp.Or(err, f(i, elements[i]))
 				returned.Add(1)
@@ -67,7 +68,7 @@ func InSequenceUnlessSlow(n int, limit time.Duration, f func(i int)) {
 		defer helpers.Done()
 		for range n - int(next.Load()) {
 			helpers.Go(func() {
-				growStack()
+				wait.GrowStack()
 				callNext()
 			})
 		}
@@ -79,13 +80,4 @@ func InSequenceUnlessSlow(n int, limit time.Duration, f func(i int)) {
 	}()
 	for callNext() {
 	}
-}
-
-// growStack grows the stack in one step. Otherwise it grows several times, and the runtime adjusts
-// all its frames each time.
-//
-//go:noinline
-func growStack() {
-	var frame [9 << 10]byte
-	runtime.KeepAlive(&frame)
 }

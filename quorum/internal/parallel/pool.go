@@ -62,7 +62,7 @@ func (p *Pool) Run(n int, f func(i int)) {
 
 // work calls f, and then further functions until the goroutine has to end.
 func (p *Pool) work(f func()) {
-	growStack()
+	wait.GrowStack()
 	calls := make(chan func(), 1)
 	for f != nil {
 		f()
