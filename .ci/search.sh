@@ -19,7 +19,7 @@ step_platforms-all() {
 
 # The tests have to find planted bugs, and have to pass correct services.
 step_mutants() {
-	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./gossip ./quorum ./pbft/internal/core -run '^TestMutants$' -mutants
+	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./gossip ./quorum ./ratelimit ./pbft/internal/core -run '^TestMutants$' -mutants
 	with_more_memory go test -count=1 -timeout 1h ./server/servertest -skip '^TestCorrectServicesPass$' -mutants
 	SIM_SEEDS=200 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestCorrectServicesPass$' -mutants
 }
