@@ -36,6 +36,7 @@ type replicaSet struct {
 
 	failed          []string  // crashed members that may still count for the size
 	lostLast        string    // the member whose crash has left a single one, which is still alone
+	lostLastAt      time.Time // when it crashed
 	staleUntil      time.Time // a pod that drains has missed the end of a member, and runs until then
 	replacedTooSoon bool      // the only member was replaced before staleUntil
 }
@@ -72,6 +73,8 @@ func (r *replicaSet) add(name string) {
 		r.failed = slices.Delete(r.failed, i, i+1)
 	case len(r.failed) > 0 && r.hasMajority():
 		r.failed = r.failed[1:]
+	case len(r.failed) == 1 && time.Since(r.lostLastAt) <= startDelay: // the survivor still has its quorum
+		r.failed = nil
 	}
 	if len(r.members) == 0 && time.Now().Before(r.staleUntil) {
 		r.replacedTooSoon = true
@@ -124,6 +127,7 @@ func (r *replicaSet) end(name string, how ending) {
 		r.failed = append(r.failed, name)
 		if len(r.members) == 1 {
 			r.lostLast = name
+			r.lostLastAt = time.Now()
 		}
 	} else {
 		require.NoError(r.T(), r.pods[name].Leave(r.T().Context()))
