@@ -38,9 +38,10 @@ type situation struct {
 	Seed  int
 	Inner uint64 // differs between rounds: use it to seed the simulator, jitter and loss
 
-	mu       sync.Mutex
-	words    []string
-	measures map[string]float64
+	mu         sync.Mutex
+	words      []string
+	measures   map[string]float64
+	allocScale float64 // see allocPerServedCall
 }
 
 // situations runs a family in a synctest bubble, once for each seed. It adds the measure stuck,
@@ -99,10 +100,11 @@ func runSituation(t *testing.T, family string, seed int, run func(*testing.T, *s
 	name := fnv.New64a()
 	name.Write([]byte(family))
 	s := &situation{
-		Rand:     rand.New(rand.NewPCG(uint64(seed), name.Sum64())),
-		Seed:     seed,
-		Inner:    uint64(seed)<<20 + uint64(setting(t, "BEHAVIOUR_ROUND", 0)),
-		measures: map[string]float64{},
+		Rand:       rand.New(rand.NewPCG(uint64(seed), name.Sum64())),
+		Seed:       seed,
+		Inner:      uint64(seed)<<20 + uint64(setting(t, "BEHAVIOUR_ROUND", 0)),
+		measures:   map[string]float64{},
+		allocScale: 1,
 	}
 	watchdog := time.AfterFunc(situationLimit, func() { panic("the situation does not end") })
 	defer watchdog.Stop()
@@ -111,13 +113,13 @@ func runSituation(t *testing.T, family string, seed int, run func(*testing.T, *s
 	runtime.ReadMemStats(&before)
 	passed := t.Run(fmt.Sprint(family, "/", seed), func(t *testing.T) { run(t, s) })
 	runtime.ReadMemStats(&after)
-	s.cost("alloc_kb", float64((after.TotalAlloc-before.TotalAlloc)>>10))
 	if !passed {
 		s.cost(report.Crashed, 1)
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.measures["alloc_kb"] = s.allocScale * float64((after.TotalAlloc-before.TotalAlloc)>>10)
 	return report.Result{Seed: seed, Situation: strings.Join(s.words, "; "), Measures: maps.Clone(s.measures)}
 }
 
@@ -158,6 +160,14 @@ func (s *situation) peak(name string, value float64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.measures[name] = max(s.measures[name], value)
+}
+
+// allocPerServedCall makes alloc_kb the allocation for each served call, times the number of all calls.
+// Otherwise a tree that rejects calls would seem cheaper than one that serves them.
+func (s *situation) allocPerServedCall(served, all int) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.allocScale = float64(all) / float64(max(served, 1))
 }
 
 // between draws evenly from lo to hi, both included.
