@@ -151,3 +151,39 @@ func TestHooksSeeTheResponseOfTheMiddleware(t *testing.T) {
 		})
 	}
 }
+
+func TestHookChangesTheStatusOfTheMiddleware(t *testing.T) {
+	for name, change := range map[string]func(echo.Context, *echo.Response){
+		"through the context":     func(c echo.Context, _ *echo.Response) { c.Response().Status = 410 },
+		"through a kept Response": func(_ echo.Context, kept *echo.Response) { kept.Status = 410 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newPooledContext(t)
+			kept := c.Response()
+			var inHook, inMiddleware echo.Response
+			kept.Before(func() { change(c, kept) })
+			kept.After(func() { inHook = *c.Response() })
+			wrap := echov4.Wrap(func(http.Handler) http.Handler {
+				return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+					http.NotFound(w, r)
+					inMiddleware = *w.(*echo.Response)
+				})
+			})
+			require.NoError(t, wrap(nil)(c))
+			require.Equal(t, 410, c.first.Code)
+			for _, seen := range []echo.Response{inHook, inMiddleware, *kept} {
+				require.Equal(t, 410, seen.Status)
+				require.True(t, seen.Committed)
+			}
+		})
+	}
+}
+
+func TestReuseDuringAHookKeepsTheResponsesApart(t *testing.T) {
+	captureLog(t)
+	c := newPooledContext(t)
+	c.Response().Before(c.reuse)
+	require.NoError(t, echov4.Wrap(reject)(nil)(c))
+	require.Equal(t, 404, c.first.Code)
+	c.requireServesTheSecond(t)
+}
