@@ -64,6 +64,11 @@ func TestSameAsBareTransportOnSockets(t *testing.T) {
 		require.NoError(t, err)
 		defer p.serve(listener).Close()
 		n := network{address: listener.Addr().String(), dial: new(net.Dialer).DialContext, afterRequest: waitForRelease}
+		if p.http2 {
+			// net/http uses a new connection before it puts it into its pool, so the next request could
+			// dial in between. With this limit, it dials only if the connection is lost.
+			n.maxOpen = 1
+		}
 		want := p.runBare(t, n)
 		for name, layers := range clients {
 			got := p.run(t, n, layers)
@@ -81,6 +86,7 @@ type network struct {
 	address      string
 	dial         func(ctx context.Context, network, address string) (net.Conn, error)
 	afterRequest func(*stack) // waits until the request should hold nothing
+	maxOpen      int          // connections at a time; 0 means no limit
 }
 
 // An outcome is what one run of a program has observed.
@@ -115,7 +121,8 @@ func (p program) runBare(t *testing.T, n network) outcome {
 func (p program) run(t *testing.T, n network, layers []layer) outcome {
 	var dials atomic.Int32
 	s := &stack{address: n.address, transport: &http.Transport{
-		Protocols: p.protocols(),
+		Protocols:       p.protocols(),
+		MaxConnsPerHost: n.maxOpen,
 		DialContext: func(ctx context.Context, network, address string) (net.Conn, error) {
 			dials.Add(1)
 			return n.dial(ctx, network, address)
