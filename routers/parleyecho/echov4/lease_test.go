@@ -187,3 +187,19 @@ func TestReuseDuringAHookKeepsTheResponsesApart(t *testing.T) {
 	require.Equal(t, 404, c.first.Code)
 	c.requireServesTheSecond(t)
 }
+
+func TestHooksThatTheMiddlewareAddsToTheContextRunOnce(t *testing.T) {
+	c := newPooledContext(t)
+	var hooks []string
+	wrap := echov4.Wrap(func(next http.Handler) http.Handler {
+		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			c.Response().Before(func() { hooks = append(hooks, "before") })
+			c.Response().After(func() { hooks = append(hooks, "after") })
+			next.ServeHTTP(w, r)
+		})
+	})
+	require.NoError(t, wrap(func(c echo.Context) error { return c.String(201, "paid") })(c))
+	require.Equal(t, []string{"before", "after"}, hooks)
+	require.Equal(t, 201, c.first.Code)
+	require.Equal(t, "paid", c.first.Body.String())
+}
