@@ -30,19 +30,8 @@ type shareLoad struct {
 }
 
 // capacity returns how many healthy records could be settled in a period without any repeats.
-func (l shareLoad) capacity() int { return l.capacityWithWait(slowCommit) }
-
-func (l shareLoad) capacityWithWait(forCommit time.Duration) int {
-	return min(l.Handlers*int(sharePeriod/l.Work), l.Keys*int(sharePeriod/(l.Work+forCommit)))
-}
-
-// assuredFraction returns the part of the capacity that does not depend on the scheduler. A key
-// that just misses the commit of another key waits for two commits.
-func (l shareLoad) assuredFraction() float64 {
-	if l.Keys == 1 {
-		return 1
-	}
-	return float64(l.capacityWithWait(2*slowCommit)) / float64(l.capacity())
+func (l shareLoad) capacity() int {
+	return min(l.Handlers*int(sharePeriod/l.Work), l.Keys*int(sharePeriod/(l.Work+slowCommit)))
 }
 
 // A shareMeter counts the deliveries of both kinds.
@@ -111,7 +100,7 @@ func TestFairStarvesNeitherKindWhileKeysWaitForCommits(t *testing.T) {
 			inCluster(t, 2, func(t *testing.T, c *cluster) {
 				repeats, healthy := c.startLoad(load).measure(t)
 				assert.Greater(t, repeats, 0.4, "repeats")
-				assert.Greater(t, healthy, 0.4*load.assuredFraction(), "healthy records")
+				assert.Greater(t, healthy, 0.4, "healthy records")
 			})
 		})
 	}
@@ -133,6 +122,21 @@ func TestFairRunsShortRepeatsDuringCommits(t *testing.T) {
 		assert.Greater(t, repeats, 0.4, "repeats")
 		assert.Greater(t, healthy, 0.85, "healthy records")
 	})
+}
+
+func TestFairKeepsKeysInOneCommitBesideShortRepeats(t *testing.T) {
+	for _, load := range []shareLoad{
+		{Handlers: 3, Keys: 3, Work: time.Millisecond, Timeout: slowCommit / 2},
+		{Handlers: 8, Keys: 3, Work: time.Millisecond, Timeout: slowCommit / 2},
+	} {
+		t.Run(fmt.Sprintf("%+v", load), func(t *testing.T) {
+			inCluster(t, 2, func(t *testing.T, c *cluster) {
+				repeats, healthy := c.startLoad(load).measure(t)
+				assert.Greater(t, repeats, 0.4, "repeats")
+				assert.Greater(t, healthy, 0.7, "healthy records")
+			})
+		})
+	}
 }
 
 // A repeat needs no commit. The healthy keys save up no time meanwhile.
