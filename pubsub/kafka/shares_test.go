@@ -3,6 +3,7 @@ package kafka
 import (
 	"context"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -58,6 +59,10 @@ func (c *cluster) startLoad(load shareLoad) *shareMeter {
 }
 
 func (s *shareMeter) handle(_ context.Context, m pubsub.Message) error {
+	if strings.HasPrefix(m.Key, "long") {
+		time.Sleep(sharePeriod)
+		return nil
+	}
 	if m.Key == "" {
 		time.Sleep(s.Timeout)
 		s.repeats.Add(1)
@@ -137,6 +142,20 @@ func TestFairKeepsKeysInOneCommitBesideShortRepeats(t *testing.T) {
 			})
 		})
 	}
+}
+
+// With only the commits of commitInterval, the key would get a third of its capacity.
+func TestFairCommitsForAKeyBesideLongFirstDeliveries(t *testing.T) {
+	inCluster(t, 2, func(t *testing.T, c *cluster) {
+		meter := c.startLoad(shareLoad{Handlers: 8, Keys: 1, Work: time.Millisecond, Timeout: 10 * slowCommit})
+		long := numbered(0, 2, 2)
+		for i, r := range long {
+			r.Key = fmt.Append(nil, "long", i)
+		}
+		c.produce(long...)
+		_, healthy := meter.measure(t)
+		assert.Greater(t, healthy, 0.5, "healthy records")
+	})
 }
 
 // A repeat needs no commit. The healthy keys save up no time meanwhile.
