@@ -114,7 +114,8 @@ const quickWait = 130 * time.Millisecond // lets the short outage open the break
 // The translations of gobreaker show how cancellations count, so this breaker excludes them.
 var backoffAroundBreaker = withBackoff(
 	withGobreaker(gobreaker.Settings{Timeout: d, IsExcluded: func(err error) bool { return errors.Is(err, context.Canceled) }}),
-	backoff.WithBackOff(backoff.NewConstantBackOff(quickWait)), backoff.WithMaxTries(30))
+	backoff.WithBackOff(backoff.NewConstantBackOff(quickWait)), backoff.WithMaxTries(30),
+)
 
 func retryAroundBreaker(policy retry.Policy) program {
 	policy.Attempts = 30
