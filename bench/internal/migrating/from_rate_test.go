@@ -14,7 +14,7 @@ import (
 
 const (
 	lateRefund = "gives the token back even after its delay"
-	keptDebt   = "all tokens that were used must first come back at the new limit"
+	keptDebt   = "the tokens that were used beyond the new burst must first come back at the new limit"
 )
 
 var fromRate = []translation{
