@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"math"
 	"net/http"
 	"os"
 	"testing"
@@ -83,8 +84,13 @@ func (e exchange) parley(_ *testing.T, s *service) client {
 	c := &http.Client{Transport: retry.RoundTripper(policy, next)}
 	return func(ctx context.Context) error {
 		req := e.request(ctx)
-		if e.method == http.MethodPut && !e.noGetBody {
-			req.GetBody = func() (io.ReadCloser, error) { return os.Open(path) }
+		if file, ok := req.Body.(*os.File); ok && !e.noGetBody {
+			defer file.Close()
+			req.Body = io.NopCloser(file)
+			req.ContentLength = must(file.Stat()).Size()
+			req.GetBody = func() (io.ReadCloser, error) {
+				return io.NopCloser(io.NewSectionReader(file, 0, math.MaxInt64)), nil
+			}
 		}
 		resp, err := c.Do(req)
 		if e.noStatusCheck {
