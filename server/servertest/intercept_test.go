@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -102,11 +103,22 @@ func TestChangeDuringASnapshotIsNotBlamedOnACommand(t *testing.T) {
 }
 
 // A tidyCounter deletes what has expired when it writes a snapshot, which still has that.
-type tidyCounter struct{ counter }
+type tidyCounter struct {
+	counter
+	mu sync.Mutex // a snapshot may be written during Apply
+}
+
+func (c *tidyCounter) Apply(commands []raft.Command) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.counter.Apply(commands)
+}
 
 func (c *tidyCounter) Snapshot() (func(io.Writer) error, error) {
 	write, err := c.counter.Snapshot()
 	return func(w io.Writer) error {
+		c.mu.Lock()
+		defer c.mu.Unlock()
 		c.n = 0
 		return write(w)
 	}, err
@@ -118,7 +130,7 @@ func TestStateMayChangeBetweenTwoSnapshotsWithoutDoAndCheck(t *testing.T) {
 			log := &journal{elapsed: w.Elapsed}
 			k := newChecker(log)
 			defer k.close()
-			r := newReplica(&tidyCounter{counter{n: 1}}, w.Join("n1"), k, k.history.Load())
+			r := newReplica(&tidyCounter{counter: counter{n: 1}}, w.Join("n1"), k, k.history.Load())
 			r.node.Store(node)
 			require.NoError(w.T(), r.Apply([]raft.Command{{Index: 1}}))
 			require.Equal(w.T(), node.Check != nil, log.failed(), log.failure())
