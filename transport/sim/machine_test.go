@@ -86,6 +86,28 @@ func TestCrashedNodeCannotChangeTheDisk(t *testing.T) {
 	})
 }
 
+// Otherwise the scheduler would decide whether a node still stores a clean stop,
+// and one seed would have two histories.
+func TestCrashCutsOffTheDiskBeforeItEndsTheContext(t *testing.T) {
+	sim.Run(t, sim.Config{Seed: 1}, func(w *sim.World) {
+		t, node := w.T(), w.Join("a")
+		file := createSynced(t, node)
+		// Crash needs a while to end so many contexts, and the goroutine below runs meanwhile.
+		for range 20_000 {
+			_, cancel := context.WithCancel(node.Context())
+			defer cancel()
+		}
+		written := make(chan error)
+		go func() {
+			<-node.Context().Done()
+			_, err := file.WriteAt([]byte("clean stop"), 0)
+			written <- err
+		}()
+		w.Crash("a")
+		require.Error(t, <-written)
+	})
+}
+
 func TestStalledSyncWaitsForTheEndOfTheFaultOrOfTheNode(t *testing.T) {
 	sim.Run(t, sim.Config{Seed: 1}, func(w *sim.World) {
 		t := w.T()
