@@ -42,6 +42,24 @@ step_arm64() {
 	GOARCH=arm64 go test -count=1 -exec qemu-aarch64 -run "$tests" $packages
 }
 
+# The tests of the library with the version of its go.mod. OLDEST_GO is the go command of that version.
+step_oldest-go() {
+	local wanted found
+	wanted=go$(go list -m -f '{{.GoVersion}}' | cut -d . -f 1,2)
+	if [ -z "${OLDEST_GO:-}" ]; then
+		echo "set OLDEST_GO to the path of the go command of $wanted, for example from go.dev/dl or conda-forge"
+		return 1
+	fi
+	(
+		unset GOROOT
+		export GOTOOLCHAIN=local
+		found=$("$OLDEST_GO" env GOVERSION)
+		[[ $found = "$wanted".* ]] || { echo "OLDEST_GO is $found, but this step needs $wanted"; exit 1; }
+		echo "$found"
+		"$OLDEST_GO" test -count=1 ./... # tests that call the go command get the same one
+	)
+}
+
 newest_go=go1.27.3 # the go command downloads it
 
 step_newest-go() {

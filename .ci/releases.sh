@@ -91,32 +91,45 @@ step_data() { read_data_with "$(go env GOTOOLCHAIN)"; }
 # read_data_with TOOLCHAIN builds only the checkout with that toolchain, as after an upgrade of Go.
 read_data_with() {
 	has_history || return 0
-	local release kind count
+	local release
 	GOTOOLCHAIN=$1 go -C examples build -o "$work/checkout/kv" ./kv
 	GOTOOLCHAIN=$1 go -C verify build -o "$work/checkout/" ./storeddata
+	rm -rf "$work/data"
+	mkdir -p "$work/data/writers" "$work/data/lists"
 	for release in $releases; do
 		programs_of "$release"
-		"$made/storeddata" list >"$work/kinds"
-		count=0
-		for kind in $(cat "$work/kinds"); do
-			opens_whole "$made" "$kind" || { echo "$kind of $release does not open whole"; return 1; }
-			count=$((count + 1))
-		done
-		echo "ok $count kinds of data of $release"
+		ln -s "$made" "$work/data/writers/$release"
+		"$made/storeddata" list >"$work/data/$release"
 	done
-	for kind in $("$work/checkout/storeddata" list | grep -vxFf "$work/kinds"); do
-		opens_whole "$work/checkout" "$kind" || { echo "the new kind $kind does not open whole"; return 1; }
-		echo "ok the new kind $kind"
+	ln -s "$work/checkout" "$work/data/writers/checkout" # writes the kinds that no release has
+	"$work/checkout/storeddata" list | { grep -vxFf "$work/data/$release" || [ $? = 1 ]; } >"$work/data/checkout"
+	# The kinds mostly wait, so each writer has a list, and all lists run at the same time. The kinds
+	# of kv share one list, because they free their ports before their servers bind them.
+	for release in $releases checkout; do
+		awk -v writer="$release" -v lists="$work/data/lists" \
+			'{ print writer, $0 >>(lists "/" (/^kv\// ? "kv" : writer)) }' "$work/data/$release"
 	done
+	export -f check_list opens_whole
+	export work
+	printf '%s\0' "$work"/data/lists/* | xargs -0 -P 0 -n 1 bash -euc 'check_list "$0"'
+}
+
+# check_list FILE checks each line "WRITER KIND" of the file.
+check_list() {
+	local writer kind
+	while read -r writer kind; do
+		opens_whole "$work/data/writers/$writer" "$kind" </dev/null || { echo "$kind of $writer does not open whole"; return 1; }
+	done <"$1"
+	echo "ok $(wc -l <"$1") kinds of data of $(basename "$1")"
 }
 
 # opens_whole FOLDER KIND writes with the programs in the folder, and reads with those of the checkout.
 opens_whole() {
 	local folder
 	folder=$(mktemp -d -p "$work") &&
-		"$1/storeddata" write "$2" "$folder" >"$work/written" && [ -s "$work/written" ] &&
-		"$work/checkout/storeddata" read "$2" "$folder" >"$work/read" &&
-		diff "$work/written" "$work/read"
+		"$1/storeddata" write "$2" "$folder" >"$folder.written" && [ -s "$folder.written" ] &&
+		"$work/checkout/storeddata" read "$2" "$folder" >"$folder.read" &&
+		diff "$folder.written" "$folder.read"
 }
 
 step_upgrade() {

@@ -17,9 +17,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        include:
-          - { name: default steps, go: "1.26", steps: "" }
-          - { name: govulncheck, go: "1.26", steps: vulnerabilities }
+        include: # all default steps of .ci/run, as its step workflow checks
+          - { name: source, steps: platforms vet lint workflow api tidy }
+          - { name: race detector, steps: race }
+          - { name: library, steps: format golden test newest-go 32bit windows fuzz bench }
+          - { name: real processes, steps: verify examples data upgrade }
+          - { name: adapters, steps: adapters nats kafka behaviour-sample installs }
+          - { name: govulncheck, steps: vulnerabilities }
     runs-on: ubuntu-latest
     timeout-minutes: 60
     steps:
@@ -28,7 +32,7 @@ jobs:
           fetch-depth: 0 # the releases are commits of the history
       - uses: actions/setup-go@v6
         with:
-          go-version: ${{ matrix.go }}
+          go-version: "1.26"
           check-latest: true
           cache-dependency-path: "**/go.sum"
       - run: .ci/run ${{ matrix.steps }}
