@@ -96,3 +96,30 @@ func TestSurvivorTakesOverOnlyWhileItHasTheValue(t *testing.T) {
 		require.Empty(t, view.last())
 	})
 }
+
+// The package comment tells a single replica to list only itself, and two replicas to list both.
+func TestOnlyASingleSeedStartsAlone(t *testing.T) {
+	withSeeds := func(seeds ...string) func(*gossip.Config) {
+		return func(c *gossip.Config) { c.Seeds, c.SurviveAlone = seeds, true }
+	}
+	for name, test := range map[string]struct{ seeds, alone []string }{
+		"one seed":  {[]string{"a"}, []string{"a"}},
+		"two seeds": {[]string{"a", "b"}, nil},
+	} {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, sim.Config{}, func(w *sim.World) {
+				t := w.T()
+				a := join(t, w.Join("a"), withSeeds(test.seeds...))
+				ofA := readViews(t, a, "")
+				time.Sleep(2 * time.Minute) // longer than any takeover
+				require.Equal(t, test.alone, ofA.last())
+				require.Equal(t, test.alone != nil, a.HasQuorum())
+
+				ofB := readViews(t, join(t, w.Join("b"), withSeeds("a", "b")), "")
+				time.Sleep(2 * time.Second)
+				require.Equal(t, []string{"a", "b"}, ofA.last())
+				require.Equal(t, []string{"a", "b"}, ofB.last())
+			})
+		})
+	}
+}
