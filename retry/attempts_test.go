@@ -3,6 +3,8 @@ package retry_test
 import (
 	"context"
 	"errors"
+	"io"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -109,4 +111,55 @@ func TestAttemptsCanBeUsedTwice(t *testing.T) {
 		}
 		require.Equal(t, 3, iterations, "two attempts and the error")
 	}
+}
+
+// stayConnected is the loop of the package comment.
+func stayConnected(ctx context.Context, follow func(context.Context) error) error {
+	for attempt, err := range retry.Attempts(ctx, retry.Policy{Attempts: math.MaxInt}) {
+		if err != nil {
+			return err
+		}
+		attempt.Fail(follow(attempt.Context()))
+	}
+	return errors.New("the loop ended without an error")
+}
+
+func TestReconnectingPausesAndGoesOnHoweverAStreamEnds(t *testing.T) {
+	const streams = 200
+	for name, tt := range map[string]struct {
+		life time.Duration
+		end  error
+	}{
+		"at once, without an error": {0, nil},
+		"at once, with EOF":         {0, io.EOF},
+		"canceled by the server":    {time.Millisecond, context.Canceled},
+		"timed out after an hour":   {time.Hour, context.DeadlineExceeded},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, stop := context.WithCancel(t.Context())
+				defer stop()
+				ended := time.Now()
+				opened, paused := 0, time.Duration(0)
+				err := stayConnected(ctx, func(context.Context) error {
+					require.LessOrEqual(t, time.Since(ended), 10*time.Second)
+					paused += time.Since(ended)
+					time.Sleep(tt.life)
+					ended = time.Now()
+					if opened++; opened == streams {
+						stop()
+					}
+					return tt.end
+				})
+				require.ErrorIs(t, err, context.Canceled)
+				require.Equal(t, streams, opened)
+				require.Greater(t, paused/streams, 3*time.Second, "the mean pause")
+			})
+		})
+	}
+}
+
+func TestReconnectingEndsAtAPermanentError(t *testing.T) {
+	err := stayConnected(t.Context(), func(context.Context) error { return retry.Permanent(errDown) })
+	require.ErrorIs(t, err, errDown)
 }
