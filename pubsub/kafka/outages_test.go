@@ -328,3 +328,23 @@ func TestAReplayOutlastsALeaderThatDoesNotTellItsEnd(t *testing.T) {
 		require.Equal(t, []int{0}, p.numbers())
 	})
 }
+
+func TestGroupOfThePackageCommentOutlastsTenMinutes(t *testing.T) {
+	comment, err := os.ReadFile("doc.go")
+	require.NoError(t, err)
+	require.Contains(t, string(comment), "MaxDeliveries: 30,")
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 2, 2)...)
+		recovery := time.Now().Add(10 * time.Minute)
+		var handled atomic.Int64
+		c.start(pubsub.Group{MaxDeliveries: 30}, func(context.Context, pubsub.Message) error {
+			if time.Now().Before(recovery) {
+				return errors.New("the bank is down")
+			}
+			handled.Add(1)
+			return nil
+		})
+		time.Sleep(11*time.Minute + 10*time.Second)
+		require.EqualValues(t, 2, handled.Load())
+	})
+}
