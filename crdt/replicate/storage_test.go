@@ -1,6 +1,7 @@
 package replicate_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"testing"
@@ -53,6 +54,22 @@ func TestRestartsOnAWALKeepTheCountAndTheSize(t *testing.T) {
 		require.NoError(t, errors.Join(store.Close(), log.Close()))
 	}
 	require.NotZero(t, must(wal.Verify(dir)).Snapshot.Index)
+}
+
+func TestNodeThatRestartsWhileCutOffIsNotReadyButHasItsData(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.config.StrictReady = true
+		c.disks["a"] = raft.NewMemoryStorage()
+		c.start("a", "b", "c")
+		c.NoError(c.nodes["a"].Ready(c.within(time.Minute)))
+		c.requireMissing("a", "cart")
+		c.add("a", "cart", "milk")
+		c.crash("a")
+		c.Partition([]string{"a"}, []string{"b", "c"})
+		c.start("a")
+		c.ErrorIs(c.nodes["a"].Ready(c.within(time.Minute)), context.DeadlineExceeded)
+		c.Equal([]string{"milk"}, c.elements("a", "cart"))
+	})
 }
 
 func TestNothingLeavesANodeBeforeItIsSaved(t *testing.T) {
@@ -176,6 +193,7 @@ func TestUndecodableValueStopsNoOther(t *testing.T) {
 			for _, name := range []string{"saved", "sent"} {
 				c.ErrorIs(old.Status().Undecodable[name], crdt.ErrUnsupported)
 				c.ErrorIs(old.View(c.ctx, name, read), crdt.ErrUnsupported)
+				c.NotErrorIs(old.View(c.ctx, name, read), replicate.ErrNotFound, "the first snippet would take it for empty")
 			}
 			c.ErrorContains(c.nodes["a"].Wait(c.within(time.Second), 1), "cannot decode")
 
