@@ -50,7 +50,7 @@ func (s *site) restartWithDelay(delay func(name string)) <-chan string {
 
 func TestJobKeepsItsLeaseWhileAllNodesAreEquallyBusy(t *testing.T) {
 	const applyTime = 250 * time.Millisecond
-	for _, lag := range []time.Duration{4 * time.Second, 9 * time.Second} {
+	for _, lag := range []time.Duration{6 * time.Second, 9 * time.Second} {
 		t.Run(lag.String(), func(t *testing.T) {
 			simulate(t, 1, []string{"a", "b", "c"}, nil, func(t *testing.T, s *site) {
 				holders := s.restartWithDelay(func(string) { time.Sleep(applyTime) })
