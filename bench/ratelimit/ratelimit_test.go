@@ -5,6 +5,7 @@ import (
 	"math"
 	"math/rand/v2"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -118,7 +119,7 @@ func countAllowed(op func() bool, began time.Time, goroutines int, duration time
 }
 
 // BenchmarkMillionKeys takes tokens of random keys out of a million. B/key is the memory for each
-// key, without its text.
+// key, with its 13 bytes of text if the limiter keeps them. Parley keeps only a hash.
 func BenchmarkMillionKeys(b *testing.B) {
 	count := 1_000_000
 	if testing.Short() {
@@ -140,7 +141,7 @@ func BenchmarkMillionKeys(b *testing.B) {
 		}
 		allow := newLimiter()
 		for _, key := range keys {
-			allow(key)
+			allow(strings.Clone(key)) // as from a request, whose text nothing else keeps
 		}
 		after := heapSize()
 		limiters = append(limiters, filled{impl, allow, (after - before) / float64(count)})

@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/http"
 	"runtime"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -93,7 +94,7 @@ func newWindowMiddleware(b *testing.B, impl string) http.Handler {
 
 // BenchmarkWindowMiddleware passes allowed requests of known keys through Middleware with a KeyedWindow, and
 // through httprate, without a network. Both set their default header fields. B/key is the memory for each
-// key, without its text. httprate stores only a hash and one counter for each of two periods, of which this
+// key, of which both keep only a hash. httprate has one counter for each of two periods, and this
 // run fills one. It estimates the window from them, and can allow up to twice the limit in a period.
 func BenchmarkWindowMiddleware(b *testing.B) {
 	for _, count := range keyCounts() {
@@ -104,7 +105,7 @@ func BenchmarkWindowMiddleware(b *testing.B) {
 				handler := newWindowMiddleware(b, impl)
 				call := newHTTPCaller(handler)
 				for _, key := range keys {
-					call(key)
+					call(strings.Clone(key)) // as from a request, whose text nothing else keeps
 				}
 				bytes := heapSize() - before
 				b.Run(fmt.Sprintf("keys=%d/goroutines=%d/impl=%s", count, goroutines, impl), func(b *testing.B) {
