@@ -43,6 +43,13 @@ func (m *model) allow(now time.Duration, n int) bool {
 	return true
 }
 
+// add adds n tokens, up to the burst. A negative n can leave a debt.
+func (m *model) add(now time.Duration, n int) {
+	m.fill(now)
+	m.tokens.Add(m.tokens, big.NewRat(int64(n), 1))
+	m.fill(now)
+}
+
 func (m *model) set(now time.Duration, limit ratelimit.Limit, burst int) {
 	m.fill(now)
 	m.tokens.Add(m.tokens, big.NewRat(int64(burst-m.burst), 1))
