@@ -11,7 +11,7 @@ import (
 type LeakyConfig struct {
 	// Queue is how many callers can wait at the same time: 1 to 1,000,000. A longer queue
 	// denies fewer callers, but each of them can wait for as long as Queue events take.
-	// Default 100.
+	// For a batch, leave room for all workers. Default 100.
 	Queue int
 }
 

@@ -8,8 +8,9 @@ import (
 
 // A Limiter is a token bucket. The bucket holds up to burst tokens, an event takes
 // one, and tokens come back evenly at the limit. So in any time t, at most
-// burst + limit*t events happen. Make a Limiter with New or NewWarm. All methods are
-// safe for concurrent use, and there is nothing to close.
+// burst + limit*t events happen. This holds for any number of goroutines, and after a
+// change of the limit. Make a Limiter with New or NewWarm. All methods are safe for
+// concurrent use, and there is nothing to close.
 //
 // Call Allow to deny the events above the limit, Wait to delay them, or Reserve
 // to learn when the next event may happen. The methods can be combined: Allow never
@@ -54,9 +55,12 @@ type bucket struct {
 
 // New returns a Limiter with a full bucket. burst is how many events may happen at
 // once after a pause: at least 1, and at most 2^31-1 or what limit allows in a year.
-// A burst of 1 spaces events evenly. A burst of what limit allows in a tenth of a
-// second also lets callers catch up after short delays. The error names the value
-// that is out of bounds.
+// The error names the value that is out of bounds.
+//
+// A burst of 1 spaces events evenly. But a full bucket gains no tokens, so callers that
+// pause for longer than it takes to fill stay below the limit. Garbage collection and
+// busy CPUs often cause pauses of a few milliseconds. A burst of what limit allows in a
+// tenth of a second lets callers catch up after almost all of them.
 func New(limit Limit, burst int) (*Limiter, error) {
 	g, err := newGCRA(limit, burst, "Limit", "burst")
 	if err != nil {
@@ -74,6 +78,9 @@ func New(limit Limit, burst int) (*Limiter, error) {
 // lie between New and the present. Otherwise the clock was set back, or an earlier call passed
 // a wrong time. The bucket then keeps its tokens and goes on filling from now. After
 // calls of Allow, the latest time can be any time between the last of them and the present.
+//
+// One wrong time does not block a limiter, but it can fill the bucket. So do not pass times
+// that a client can choose.
 func (l *Limiter) AllowN(now time.Time, n int) bool {
 	a := l.take(l.clock.at(now), n)
 	return a.allowed()
