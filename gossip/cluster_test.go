@@ -420,6 +420,38 @@ func testAddresses(t *testing.T) {
 	require.Equal(t, map[string]bool{"first": true, "second": true}, found, "both are tried")
 }
 
+// A program that reports the address of its leader also asks for the name of its own node.
+func TestResolveOfTheOwnName(t *testing.T) {
+	for _, test := range []struct {
+		name          string
+		seeds         map[string]string
+		address, want string // want is empty if Resolve fails
+	}{
+		{"no seeds", nil, "a.test:7946", "a.test:7946"},
+		{"other seeds", map[string]string{"b": "b.test:7946"}, "a.test:7946", "a.test:7946"},
+		{"a seed keeps its entry", map[string]string{"a": "seed.test:7946"}, "a.test:7946", "seed.test:7946"},
+		{"port 0 cannot be dialled", nil, "a.test:0", ""},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				node, err := mem.NewNetwork().Join("a")
+				require.NoError(t, err)
+				defer node.Close()
+				addresses := gossip.NewAddresses(test.seeds)
+				cluster, err := gossip.Start(gossip.Config{Transport: node, Addresses: addresses, Address: test.address})
+				require.NoError(t, err)
+				defer cluster.Close()
+
+				address, err := addresses.Resolve("a")
+				require.Equal(t, test.want, address)
+				require.Equal(t, test.want == "", err != nil, "error: %v", err)
+				_, err = addresses.Resolve("stranger")
+				require.EqualError(t, err, `gossip: no address is known for node "stranger"`)
+			})
+		})
+	}
+}
+
 // The error of Ready says what is wrong with the seeds.
 func TestReadyReportsSendErrors(t *testing.T) { synctest.Test(t, testReadyReportsSendErrors) }
 
