@@ -1,5 +1,6 @@
 // Package migrating runs the translations of docs/migrating.md beside the libraries that they replace,
-// in virtual time. Each difference must be one that the page names.
+// in virtual time. Each difference must be one that the page names. The recipe for joining a Raft group
+// runs on real TCP.
 package migrating
 
 import (
