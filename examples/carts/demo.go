@@ -11,7 +11,16 @@ import (
 	"github.com/parley-go/parley/transport/mem"
 )
 
+const introduction = `Two phones and a kitchen tablet each have a copy of one shopping cart. The cart is a CRDT, so each
+device can change it offline, and the copies merge later.
+`
+
+const explanation = `
+The milk is back, because an add wins over a concurrent removal. Ann removed only the milk that she
+had seen, and Ben added it again without knowing of that.`
+
 func run(out io.Writer) (err error) {
+	fmt.Fprintln(out, introduction)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	network := mem.NewNetwork()
@@ -57,7 +66,8 @@ func shop(ctx context.Context, out io.Writer, devices []device) error {
 			return fmt.Errorf("%s has %v", d.name, items)
 		}
 	}
-	fmt.Fprintln(out, "OK: all carts are equal, and no change is lost.")
+	fmt.Fprintln(out, explanation)
+	fmt.Fprintln(out, "OK: all carts are equal, and have everything that Ben added.")
 	return nil
 }
 

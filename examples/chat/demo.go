@@ -7,7 +7,16 @@ import (
 	"github.com/parley-go/parley/vclock"
 )
 
+const introduction = `Ann asks a question, Ben answers, and Ann replies. Some connections are slower, so an answer can
+arrive before its question. Each message therefore carries a vector clock, which counts the messages
+from each person that its author had seen, including the new one.
+`
+
+const explanation = `
+The clocks told Cleo's device that earlier messages were missing, so it waited for them.`
+
 func run(out io.Writer) error {
+	fmt.Fprintln(out, introduction)
 	ann, ben, cleo := &device{name: "ann"}, &device{name: "ben"}, &device{name: "cleo"}
 	question := ann.write("Dinner tonight?")
 	ben.receive(question)
@@ -31,6 +40,7 @@ func run(out io.Writer) error {
 	if len(cleo.shown) != 3 || !inOrder(cleo.shown) {
 		return fmt.Errorf("wrong order: %v", cleo.shown)
 	}
+	fmt.Fprintln(out, explanation)
 	fmt.Fprintln(out, "OK: no answer appears before its question.")
 	return nil
 }

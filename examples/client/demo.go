@@ -66,7 +66,18 @@ func (s *server) setHandler(h http.HandlerFunc) { s.handler.Store(&h) }
 
 const requests = 600
 
+const introduction = `An HTTP client sends %d requests to a service on three servers. In each row, server 3 behaves in
+another way. The columns show the answered requests, the calls that reached server 3, and the time
+of the slowest request.
+
+`
+
+const explanation = `
+A slow or failing server gets few calls, because the load balancer notices it and prefers the other
+two. The calls that failed or timed out were retried on another server, so their callers only waited.`
+
 func run(out io.Writer) error {
+	fmt.Fprintf(out, introduction, requests)
 	fmt.Fprintf(out, "%-20s %10s %12s %10s\n", "", "answered", "to server 3", "slowest")
 	for _, f := range faults() {
 		answered, calls, slowest, err := measure(f)
@@ -78,6 +89,7 @@ func run(out io.Writer) error {
 			return fmt.Errorf("callers noticed that server 3 %s", f.name)
 		}
 	}
+	fmt.Fprintln(out, explanation)
 	fmt.Fprintln(out, "OK: every request was answered.")
 	return nil
 }

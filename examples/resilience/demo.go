@@ -8,12 +8,34 @@ import (
 	"testing"
 )
 
+const introduction = `A simulated server can handle 500 calls a second, and normally gets 300. It is down for one second,
+and later gets 1500 requests a second for two seconds. Each column adds one protection.
+`
+
+const retriesExplanation = `
+only retries  The server recovers from the outage, but not from the overload. Calls wait so long that
+              their clients give up and retry, so the queue keeps growing (a retry storm).`
+
+// explanations has the text for the column of each protection.
+var explanations = map[string]string{
+	withBudget: `+ budget      A retry budget allows one retry for ten requests. That ends the storm, but the overload
+              has left a long queue. New calls time out until the server has worked through it.`,
+	withBreaker: `+ breaker     A circuit breaker stops the calls while most of them fail, so the queue can drain. It
+              also rejects some requests just after the server is back.`,
+	withLimit: `+ limit       The server rejects the calls that it cannot answer in time, so its queue stays short.`,
+}
+
 func run(t *testing.T, o options, out io.Writer) error {
+	fmt.Fprintln(out, introduction)
 	runs := []*record{simulate(t, "only retries", nil, o.seed)}
 	for i, name := range o.protections {
 		runs = append(runs, simulate(t, "+ "+name, o.protections[:i+1], o.seed))
 	}
 	printTable(out, runs)
+	fmt.Fprintln(out, retriesExplanation)
+	for _, name := range o.protections {
+		fmt.Fprintln(out, explanations[name])
+	}
 	if o.svg != "" {
 		if err := os.WriteFile(o.svg, drawCharts(runs), 0o644); err != nil {
 			return err

@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -40,6 +41,19 @@ func TestEachProtectionIsNeeded(t *testing.T) {
 		require.NoError(t, err)
 		require.ErrorContains(t, judge(simulate(t, off, o.protections, o.seed)), want)
 	}
+}
+
+// The program and the index of the examples explain the first two columns in this way.
+func TestTheOverloadLastsButTheOutageDoesNot(t *testing.T) {
+	afterOutage := phases[slices.Index(phases, outage)+1]
+	retries := simulate(t, "only retries", nil, 1)
+	require.Greater(t, retries.perRequest(answered, afterOutage), 0.99)
+	require.Less(t, retries.perRequest(answered, afterOverload), 0.01)
+	require.Greater(t, retries.perRequest(called, afterOverload), 3.0)
+
+	budget := simulate(t, withBudget, []string{withBudget}, 1)
+	require.Less(t, budget.perRequest(answered, afterOverload), 0.01)
+	require.Less(t, budget.perRequest(called, afterOverload), 1.2)
 }
 
 func TestWrongArgumentsAreNamed(t *testing.T) {

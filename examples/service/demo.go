@@ -131,7 +131,7 @@ func checkStock(ctx context.Context, out io.Writer, nodes []*demoNode, pears int
 	if apples > 10*slots {
 		return fmt.Errorf("the periodic job has delivered %d apples in %d time slots", apples, slots)
 	}
-	fmt.Fprintf(out, "Each node has %d pears. The periodic job has delivered %d apples, 10 in a minute.\n", pears, apples)
+	fmt.Fprintf(out, "Each node has %d pears. The periodic job has delivered %d apples; it adds 10 each minute.\n", pears, apples)
 	return nil
 }
 

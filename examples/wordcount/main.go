@@ -28,6 +28,17 @@ import (
 const help = `wordcount [flags] [FILE...] counts words with four processes, of which one is killed and one is slow.
 Without files it counts 28 sonnets of Shakespeare. The file - is the standard input.`
 
+const introduction = `Map-reduce counts the words in %d worker processes. Each of %d map tasks counts a part of the text,
+and each of %d reduce tasks adds up the counts of some words. One worker is killed during its first
+task, and another one stalls.
+
+`
+
+const explanation = `
+The coordinator cannot tell a dead worker from a slow one, so it gives copies of unfinished tasks to
+idle workers. It gave out %d copies. A task may run twice, because it always writes the same files.
+`
+
 func main() {
 	cli.Main("wordcount", func(ctx context.Context, args []string) error {
 		if process.IsChild() && len(args) == 2 {
@@ -51,12 +62,13 @@ func run(ctx context.Context, args []string, out io.Writer) error {
 			return err
 		}
 	}
+	fmt.Fprintf(out, introduction, workers, mapTasks, reduceTasks)
 	counts, copies, err := demo(ctx, text)
 	if err != nil {
 		return err
 	}
 	printCounts(out, counts, *top)
-	fmt.Fprintf(out, "One worker was killed and one was slow. The others got copies of %d tasks.\n", copies)
+	fmt.Fprintf(out, explanation, copies)
 	fmt.Fprintf(out, "OK: the counts of all %d words are the same as those of a loop over the text.\n", len(counts))
 	return nil
 }
