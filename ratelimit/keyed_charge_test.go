@@ -80,7 +80,7 @@ func TestChargeLeavesADebt(t *testing.T) {
 		time.Sleep(time.Minute - 1)
 		require.False(t, k.AllowN(time.Now().Add(-5*time.Second), "a", 1), "a late caller")
 		require.False(t, k.Allow("a"))
-		time.Sleep(1)
+		time.Sleep(time.Nanosecond)
 		require.True(t, k.Allow("a"))
 	})
 }
