@@ -165,6 +165,9 @@ func (p program) call(ctx context.Context, client *http.Client, address string) 
 	if err != nil {
 		return "", err
 	}
+	if p.exchange.rewinds {
+		rewindForEachAttempt(req, p.exchange.upload)
+	}
 	resp, err := client.Do(req)
 	if err != nil {
 		return "", err

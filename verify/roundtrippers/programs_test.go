@@ -45,6 +45,7 @@ func forEachProgram(t *testing.T, e ending, test func(*testing.T, program)) {
 type exchange struct {
 	method  string // the default is GET
 	upload  string
+	rewinds bool // GetBody returns the same reader again
 	handler http.HandlerFunc
 	// needsVirtualTime is set if the outcome depends on a timeout, or on when a reset arrives.
 	needsVirtualTime bool
@@ -59,6 +60,9 @@ var exchanges = map[string]exchange{
 	"failed POST": {method: http.MethodPost, upload: "order", handler: func(w http.ResponseWriter, r *http.Request) {
 		order, _ := io.ReadAll(r.Body)
 		http.Error(w, "cannot take "+string(order), http.StatusServiceUnavailable)
+	}},
+	"rewound upload": {method: http.MethodPut, upload: "order", rewinds: true, handler: func(w http.ResponseWriter, r *http.Request) {
+		fmt.Fprint(w, read(r.Body))
 	}},
 	"trailer": {handler: func(w http.ResponseWriter, _ *http.Request) {
 		beginStream(w)
