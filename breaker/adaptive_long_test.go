@@ -3,6 +3,7 @@ package breaker_test
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -17,7 +18,7 @@ import (
 type slowService struct {
 	config        breaker.AdaptiveConfig
 	call, timeout time.Duration
-	oneAtATime    bool    // its calls queue; otherwise it has no bottleneck
+	workers       int     // further calls queue; 0 means no bottleneck
 	hangs         float64 // the share of the calls that always time out
 }
 
@@ -34,7 +35,7 @@ type slowRun struct {
 	guard *breaker.Adaptive
 
 	mu        sync.Mutex
-	busyUntil time.Time
+	busyUntil []time.Time // for each worker
 	served    int
 	totalTime time.Duration // of the served calls
 }
@@ -48,14 +49,15 @@ func (r *slowRun) serve(work time.Duration, judged bool) {
 	}
 	r.mu.Lock()
 	end, deadline := time.Now().Add(work), start.Add(r.timeout)
-	if r.oneAtATime && r.busyUntil.After(time.Now()) {
-		end = r.busyUntil.Add(work)
+	slices.SortFunc(r.busyUntil, time.Time.Compare)
+	if r.workers > 0 && r.busyUntil[0].After(time.Now()) {
+		end = r.busyUntil[0].Add(work)
 	}
 	if end.After(deadline) {
 		end, err = deadline, context.DeadlineExceeded
 	}
-	if end.After(r.busyUntil) {
-		r.busyUntil = end
+	if r.workers > 0 && end.After(r.busyUntil[0]) {
+		r.busyUntil[0] = end
 	}
 	if judged && err == nil {
 		r.served++
@@ -71,7 +73,7 @@ func (s slowService) run(t *testing.T, seeds uint64, phases ...loadPhase) (serve
 	r := &slowRun{slowService: s}
 	for seed := range seeds {
 		synctest.Test(t, func(t *testing.T) {
-			r.guard, r.busyUntil = newAdaptive(t, s.config), time.Time{}
+			r.guard, r.busyUntil = newAdaptive(t, s.config), make([]time.Time, s.workers)
 			random := rand.New(rand.NewPCG(seed+1, 1))
 			var calls sync.WaitGroup
 			for i, p := range phases {
@@ -121,10 +123,19 @@ func TestOverloadedServiceWithLongCallsKeepsAShortQueue(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s.oneAtATime = true
+			s.workers = 1
 			served, slowdown := s.run(t, 4, loadPhase{40, 0.5, false}, loadPhase{500, 2, false}, loadPhase{700, 2, false})
 			require.Greater(t, served, 0.33, "0.5 is possible")
 			require.Less(t, slowdown, 3.0)
 		})
 	}
+}
+
+// No timeout shows the queue here. A step of growth after a window whose calls began before the
+// measurement would raise the limit again and again.
+func TestLimitDoesNotRunAwayWithLongCallsAndNoTimeout(t *testing.T) {
+	s := slowService{call: time.Minute, timeout: 100 * time.Hour, workers: 30}
+	served, slowdown := s.run(t, 2, loadPhase{2500, 60, false}, loadPhase{1000, 60, false})
+	require.Greater(t, served, 0.1, "0.5 is possible")
+	require.Less(t, slowdown, 2.0)
 }
