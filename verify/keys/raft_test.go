@@ -115,12 +115,15 @@ func TestLeases(t *testing.T) {
 		"Every": withLeases(func(r *run, l *lease.Leases) {
 			r.timedOut(l.Every(r.within(3*time.Second), r.Text("job1"), time.Second, idleJob))
 		}),
-		"Leaders,beside another watcher": withLeases(func(r *run, l *lease.Leases) {
+		"Leaders,a poller is shared": withLeases(func(r *run, l *lease.Leases) {
 			other := r.within(2 * time.Second)
-			go func() {
-				for range l.Leaders(other, "other") {
-				}
-			}()
+			for range 16 { // the most pollers that a node starts
+				go func() {
+					for range l.Leaders(other, "other") {
+					}
+				}()
+			}
+			r.Wait()
 			for leader := range l.Leaders(r.within(time.Second), r.Text("job1")) {
 				r.Note(leader.Node)
 			}

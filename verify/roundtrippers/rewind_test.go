@@ -53,7 +53,7 @@ func (c slowWriter) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// The server refuses the first attempt without reading it, while the transport still sends the body.
+// The server refuses the first attempt before it reads it, while the transport still sends the body.
 func TestRetrySendsAllOfARewoundBody(t *testing.T) {
 	message := strings.Repeat("0123456789", 100_000)
 	for _, name := range []string{"retry", "AttemptTimeout", "complete", "all"} {
@@ -97,7 +97,13 @@ func refuseOnce() http.HandlerFunc {
 	var refused atomic.Bool
 	return func(w http.ResponseWriter, r *http.Request) {
 		if refused.CompareAndSwap(false, true) {
-			http.Error(w, "later", http.StatusServiceUnavailable)
+			control := http.NewResponseController(w)
+			control.EnableFullDuplex() // otherwise the server closes the connection, which ends the upload
+			w.Header().Set("Content-Length", "5")
+			w.WriteHeader(http.StatusServiceUnavailable)
+			io.WriteString(w, "later")
+			control.Flush()
+			io.Copy(io.Discard, r.Body)
 			return
 		}
 		fmt.Fprint(w, read(r.Body))
