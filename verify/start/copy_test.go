@@ -23,16 +23,20 @@ func TestProgramOfTheReadmeRuns(t *testing.T) {
 	require.Contains(t, output, "3 hello <nil>")
 }
 
-// This test follows "Make it yours" in the README of examples/service.
-func TestCopyOfTheServiceBuilds(t *testing.T) {
-	page, err := os.ReadFile("../../examples/service/README.md")
+func TestCopyOfTheServiceBuilds(t *testing.T) { buildCopy(t, "../../examples/service", "shop") }
+
+func TestCopyOfTheGatewayBuilds(t *testing.T) { buildCopy(t, "../../examples/gateway", "gateway") }
+
+// buildCopy follows the first step of "Make it yours" in the README of an example.
+func buildCopy(t *testing.T, example, program string) {
+	page, err := os.ReadFile(filepath.Join(example, "README.md"))
 	require.NoError(t, err)
 	_, steps, _ := strings.Cut(string(page), "## Make it yours")
 	firstStep, _, _ := strings.Cut(steps, "\n2. ")
 
 	dir := folderBesideClone(t)
 	for _, name := range fileName.FindAllStringSubmatch(firstStep, -1) {
-		code, err := os.ReadFile(filepath.Join("../../examples/service", name[1]))
+		code, err := os.ReadFile(filepath.Join(example, name[1]))
 		require.NoError(t, err)
 		code = regexp.MustCompile(`(?m)^\trunDemoIfAsked\(\).*\n`).ReplaceAll(code, nil)
 		require.NoError(t, os.WriteFile(filepath.Join(dir, name[1]), code, 0o600))
@@ -40,7 +44,7 @@ func TestCopyOfTheServiceBuilds(t *testing.T) {
 	commands := strings.Join(regexp.MustCompile(`(?m)^\t\tgo .*$`).FindAllString(firstStep, -1), "\n")
 	output, err := shell(t, dir, commands)
 	require.NoError(t, err, "%s\n%s", commands, output)
-	require.FileExists(t, filepath.Join(dir, "shop"))
+	require.FileExists(t, filepath.Join(dir, program))
 }
 
 // Each file under "What to copy" in examples/README.md compiles alone in another module.

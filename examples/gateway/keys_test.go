@@ -1,0 +1,54 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
+)
+
+func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
+	const plain = "sk-secret-0 ann\nsk-secret-1 José Ruiz\nsk-secret-2 ann\n"
+	windows := strings.ReplaceAll(plain, "\n", "\r\n")
+	inUTF16 := func(order unicode.Endianness) string {
+		text, err := unicode.UTF16(order, unicode.UseBOM).NewEncoder().String(windows)
+		require.NoError(t, err)
+		return text
+	}
+	for name, file := range map[string]string{
+		"plain":            plain,
+		"CRLF":             windows,
+		"CR":               strings.ReplaceAll(plain, "\n", "\r"),
+		"byte order mark":  "\ufeff" + windows,
+		"UTF-16LE":         inUTF16(unicode.LittleEndian),
+		"UTF-16BE":         inUTF16(unicode.BigEndian),
+		"no final newline": strings.TrimSpace(plain),
+		"tabs":             strings.ReplaceAll(plain, " ", "\t"),
+		"no-break spaces":  strings.ReplaceAll(plain, " ", "\u00a0"),
+		"blank lines":      strings.ReplaceAll(plain, "\n", " \n\n  "),
+		"comments":         "# key user\n" + strings.Replace(plain, "ann", "ann # laptop", 1),
+	} {
+		t.Run(name, func(t *testing.T) {
+			users, err := parseKeys([]byte(file))
+			require.NoError(t, err)
+			require.Equal(t, map[keyHash]string{hashKey(keyOf(0)): "ann", hashKey(keyOf(1)): "José Ruiz", hashKey(keyOf(2)): "ann"}, users)
+		})
+	}
+}
+
+func TestErrorsInKeyFilesNameTheLineButNotTheKey(t *testing.T) {
+	for name, c := range map[string]struct{ file, want string }{
+		"empty":        {"# nobody\r\n", "no key"},
+		"no user":      {"\r\nsk-secret-0\r\n", "line 2 must have a key, a space and a user"},
+		"comma":        {"sk-secret-0, ann", "line 1 may have only"},
+		"quotes":       {`"sk-secret-0" ann`, "line 1 may have only"},
+		"repeated key": {"sk-secret-0 ann\nsk-secret-0 bob", "line 2 repeats"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := parseKeys([]byte(c.file))
+			require.ErrorContains(t, err, c.want)
+			require.NotContains(t, err.Error(), "secret")
+		})
+	}
+}
