@@ -54,7 +54,7 @@ search_seeds() {
 step_long() {
 	FUZZ_GUIDED=1 FUZZRUNS=${FUZZRUNS:-200000} step_fuzz
 	with_more_memory go -C verify test -count=1 -timeout 1h ./stack -all
-	SCALE=. go -C verify test -count=1 -timeout 2h ./scale -all
+	go -C verify test -count=1 -timeout 2h ./scale -all
 	with_more_memory go test -count=1 -timeout 1h ./pbft/internal/core -exhaustive
 	go test -count=1 -timeout 1h ./server -run AcrossRestarts -long
 	go test -count=1 ./admin -run '^TestStatusOfManyGroups$' -groups 1500

@@ -9,6 +9,9 @@
 // as many calls again plus 3 points, or if its calls take half as long again. That fails the cell. The
 // functions whose names end in Limit list the regions that are exempt, each with its reason.
 //
+// One more test runs a fleet of pubsub workers that vanish during long jobs. No job may wait for long
+// beside an idle worker, except in its last delivery.
+//
 // The tests run a sample by default. The name of a cell selects it:
 //
 //	go test ./scale -timeout 2h -all
