@@ -3,6 +3,7 @@ package ratelimit_test
 import (
 	"context"
 	"os"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -73,6 +74,30 @@ func TestLongQueueFailsTogetherInAnOutage(t *testing.T) {
 		_, failed := runBatch(cancelledAfter(t, 2500*ms), withoutConnections, 1000)
 		require.Equal(t, 1000, failed, "after two timeouts of the store")
 	})
+}
+
+// An unevenStore always has tokens, and answers one chosen call late, as after a lost packet.
+type unevenStore struct {
+	calls    atomic.Int64
+	slowCall int64
+}
+
+func (s *unevenStore) Take(context.Context, string, int) (ratelimit.Decision, error) {
+	if s.calls.Add(1) == s.slowCall {
+		time.Sleep(time.Second)
+	}
+	time.Sleep(2 * ms)
+	return ratelimit.Decision{Allowed: true, Limit: ratelimit.Per(10_000, time.Second), Burst: 10_000, Remaining: 9000}, nil
+}
+
+// The slow call is one of those around the bound.
+func TestOneSlowCallDoesNotDelayALongQueue(t *testing.T) {
+	for slowCall := int64(255); slowCall <= 259; slowCall++ {
+		runInBubble(t, strconv.FormatInt(slowCall, 10), func(t *testing.T) {
+			w := ratelimit.NewWaiter(&unevenStore{slowCall: slowCall}, "k", 20*ms)
+			require.Equal(t, 1000, countConcurrently(1000, func(int) bool { return w.Wait(t.Context()) == nil }))
+		})
+	}
 }
 
 // A round trip lasts for 25 tokens.
