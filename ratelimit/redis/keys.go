@@ -29,20 +29,21 @@ func defaultPrefix(name string) string { return "ratelimit:" + name + ":" }
 
 // scriptKeys returns the KEYS of take.lua for one call of Take. All begin with the prefix,
 // and all are in the same slot of a cluster.
-func (s *Store) scriptKeys(key, takeID string) []string {
-	bucket, derived := namesOf(s.config.Prefix, key)
+func (s *Store) scriptKeys(name, takeID string) []string {
+	bucket, derived := namesOf(s.config.Prefix, name)
 	return []string{bucket, derived + "owner", derived + "bucket:" + s.id, derived + "take:" + takeID}
 }
 
 // scriptKeys returns the KEYS of window.lua, like those of a Store.
-func (w *Window) scriptKeys(key, takeID string) []string {
-	_, derived := namesOf(w.config.Prefix, key)
+func (w *Window) scriptKeys(name, takeID string) []string {
+	_, derived := namesOf(w.config.Prefix, name)
 	return []string{derived + w.suffix, derived + "take:" + takeID}
 }
 
 // namesOf returns the name of a key's bucket, and the beginning of all other names for that key.
-func namesOf(prefix, key string) (bucket, derived string) {
-	bucket = prefix + key
+// name is the prefix and the key.
+func namesOf(prefix, name string) (bucket, derived string) {
+	bucket, key := name, name[len(prefix):]
 	tag, ok := sameSlot(bucket)
 	if !ok || len(key) > maxPlainKey || strings.Contains(bucket, reserved) {
 		bucket, tag = fmt.Sprintf("%s%s{%x}", prefix, reserved, sha256.Sum256([]byte(key))), ""
@@ -52,8 +53,7 @@ func namesOf(prefix, key string) (bucket, derived string) {
 
 // unhashedBucket returns the value that releases 1 and 2, which hash no keys, have left for a
 // bucket, or "". take.lua cannot read it, because it is in another slot of a cluster.
-func (s *Store) unhashedBucket(ctx context.Context, key, bucket string) (string, error) {
-	name := s.config.Prefix + key
+func (s *Store) unhashedBucket(ctx context.Context, name, bucket string) (string, error) {
 	if name == bucket || strings.Contains(name, reserved) {
 		return "", nil
 	}
