@@ -1,10 +1,13 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"regexp"
+	"strings"
 )
 
 // This file has what the gateway knows about the JSON of OpenAI's API.
@@ -12,7 +15,7 @@ import (
 const (
 	prefixBytes   = 512 // of the first message; they choose the server
 	bytesPerToken = 4
-	tokensPerFile = 500       // for an image or another part without text
+	tokensPerFile = 500       // for a data: URL
 	maxCost       = 2_000_000 // a server's mistake must not leave a debt of years
 )
 
@@ -25,55 +28,16 @@ type chatRequest struct {
 	promptTokens int // an estimate
 }
 
-type message struct {
-	Content          content
-	Reasoning        string
-	ReasoningContent string `json:"reasoning_content"`
-	ToolCalls        []struct {
-		Function struct{ Arguments json.RawMessage }
-	} `json:"tool_calls"`
-}
-
-// content is a string or a list of parts.
-type content struct {
-	text  string
-	files int
-}
-
-func (c *content) UnmarshalJSON(data []byte) error {
-	var parts []struct{ Text *string }
-	if data[0] != '[' {
-		return json.Unmarshal(data, &c.text)
-	}
-	err := json.Unmarshal(data, &parts)
-	var text []byte
-	for _, part := range parts {
-		if part.Text == nil {
-			c.files++
-		} else {
-			text = append(text, *part.Text...)
-		}
-	}
-	c.text = string(text)
-	return err
-}
-
-func (m message) estimateTokens() int {
-	size := len(m.Content.text) + len(cmp.Or(m.Reasoning, m.ReasoningContent))
-	for _, call := range m.ToolCalls {
-		size += len(call.Function.Arguments)
-	}
-	return max(1, size/bytesPerToken+m.Content.files*tokensPerFile)
-}
-
 // parseRequest reads a request, and makes a streamed one ask for the usage. It keeps all other fields.
 func parseRequest(body []byte) (r chatRequest, err error) {
-	var fields, options map[string]json.RawMessage // a struct would also take "STREAM", which servers ignore
+	var fields, options map[string]json.RawMessage
 	if err := json.Unmarshal(body, &fields); err != nil {
 		return r, fmt.Errorf("the body must be a JSON object: %w", err)
 	}
-	var messages []message
+	var model string
+	var messages []struct{ Content json.RawMessage }
 	err = cmp.Or(
+		readField(fields, "model", &model),
 		readField(fields, "messages", &messages),
 		readField(fields, "stream", &r.stream),
 		readField(fields, "stream_options", &options),
@@ -82,37 +46,67 @@ func parseRequest(body []byte) (r chatRequest, err error) {
 	if err != nil || len(messages) == 0 {
 		return r, cmp.Or(err, errors.New("messages must be a list of at least one message"))
 	}
-	first := messages[0].Content.text
-	r.prefix = string(fields["model"]) + first[:min(len(first), prefixBytes)]
-	r.promptTokens = len(fields["tools"]) / bytesPerToken
-	for _, m := range messages {
-		r.promptTokens += m.estimateTokens()
+	first := messages[0].Content
+	r.prefix = model + string(first[:min(len(first), prefixBytes)])
+	r.promptTokens = estimatePrompt(body)
+	if r.stream {
+		if options == nil {
+			options = map[string]json.RawMessage{}
+		}
+		options["include_usage"] = json.RawMessage("true")
+		fields["stream_options"], _ = json.Marshal(options) // valid JSON cannot fail
 	}
-	r.body = body
-	if !r.stream || r.wantsUsage {
-		return r, nil
-	}
-	if options == nil {
-		options = map[string]json.RawMessage{}
-	}
-	options["include_usage"] = json.RawMessage("true")
-	fields["stream_options"], _ = json.Marshal(options) // valid JSON cannot fail
-	r.body, err = json.Marshal(fields)
+	r.body, err = json.Marshal(fields) // so a repeated field reaches the server only as it was read here
 	return r, err
 }
 
+// readField refuses other spellings, because some servers take "Stream" for "stream", and some do not.
 func readField[T any](fields map[string]json.RawMessage, name string, value *T) error {
+	for spelling := range fields {
+		if spelling != name && strings.EqualFold(spelling, name) {
+			return fmt.Errorf("%q must be spelled %q", spelling, name)
+		}
+	}
 	if data, ok := fields[name]; ok && json.Unmarshal(data, value) != nil {
 		return fmt.Errorf("%s has a value of the wrong type", name)
 	}
 	return nil
 }
 
+var dataURLStart = regexp.MustCompile(`"(url|file_data)"\s*:\s*"data:`)
+
+// estimatePrompt counts the whole body, because servers put many other fields into the prompt.
+func estimatePrompt(body []byte) int {
+	size := len(body)
+	files := dataURLStart.FindAllIndex(body, -1)
+	for _, start := range files {
+		size -= bytes.IndexByte(body[start[1]:], '"')
+	}
+	return min(size/bytesPerToken+len(files)*tokensPerFile, maxCost)
+}
+
+// An output is what the model has written, in an event or in a whole answer.
+type output struct {
+	Content, Reasoning string
+	ReasoningContent   string `json:"reasoning_content"`
+	ToolCalls          []struct {
+		Function struct{ Arguments json.RawMessage }
+	} `json:"tool_calls"`
+}
+
+func (o output) estimateTokens() int {
+	size := len(o.Content) + len(cmp.Or(o.Reasoning, o.ReasoningContent))
+	for _, call := range o.ToolCalls {
+		size += len(call.Function.Arguments)
+	}
+	return max(1, size/bytesPerToken)
+}
+
 // addCost returns the tokens of a request after an event, or after an answer that is not streamed. The
 // server's usage replaces the estimate. onlyUsage reports that data has nothing but the usage.
 func addCost(before int, data []byte) (after int, onlyUsage bool) {
 	var answer struct {
-		Choices []struct{ Delta, Message message }
+		Choices []struct{ Delta, Message output }
 		Usage   *struct {
 			TotalTokens int64 `json:"total_tokens"`
 		}

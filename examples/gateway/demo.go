@@ -161,7 +161,8 @@ func (result *demoResult) measure(ctx context.Context, f fault, newProxy proxyMa
 		s := &fakeServer{fault: f, perToken: 2 * time.Millisecond, tokensPerEvent: 25, stallFor: 3200 * time.Millisecond}
 		listening := httptest.NewServer(s)
 		defer listening.Close()
-		servers, urls = append(servers, s), append(urls, listening.URL)
+		servers = append(servers, s)
+		urls = append(urls, listening.URL)
 	}
 	transport := newTransport()
 	transport.DialContext = nil // its timeout could pass on a busy machine

@@ -8,27 +8,15 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
-	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 )
 
-// fixedStream answers each request with the same stream.
-type fixedStream struct{ body io.Reader }
-
-func (s fixedStream) RoundTrip(*http.Request) (*http.Response, error) {
-	return &http.Response{StatusCode: 200, Header: http.Header{"Content-Type": {"text/event-stream"}}, Body: io.NopCloser(s.body)}, nil
-}
-
-func watch(body io.Reader) reply {
-	resp, err := eventWatcher{fixedStream{body}, time.Hour}.RoundTrip(&http.Request{})
-	if err != nil {
-		return reply{err: err}
-	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	return reply{status: resp.StatusCode, body: string(text), err: err}
+func watch(body io.Reader) (got reply) {
+	timer := time.NewTimer(time.Hour)
+	got.err = watchEvents(body, timer, time.Hour, func(text, _ []byte) { got.body += string(text) })
+	return got
 }
 
 // goodEvents is a second parser. It returns the events that a client should get, how many of them
@@ -90,20 +78,19 @@ func FuzzEventWatcher(f *testing.F) {
 			t.Skip()
 		}
 		got := watch(strings.NewReader(input))
-		switch text, count, end := goodEvents(input); {
-		case end == "done":
-			require.Equal(t, reply{status: 200, body: text}, got)
-		case count >= 2:
-			require.Error(t, got.err)
-			require.Equal(t, text, got.body)
-		case end == "error":
+		text, count, end := goodEvents(input)
+		switch end {
+		case "done":
 			require.NoError(t, got.err)
-			require.GreaterOrEqual(t, got.status, 400)
-			require.True(t, json.Valid([]byte(got.body)))
+		case "error":
+			require.ErrorAs(t, got.err, new(*serverError))
 		default:
-			require.ErrorIs(t, got.err, io.ErrUnexpectedEOF)
-			require.Zero(t, got.status)
+			require.ErrorIs(t, got.err, io.EOF)
 		}
+		if end != "done" && count < 2 {
+			text = ""
+		}
+		require.Equal(t, text, got.body)
 		require.Equal(t, got, watch(iotest.OneByteReader(strings.NewReader(input))))
 	})
 }
@@ -127,31 +114,20 @@ func TestCommentsDoNotEndASilence(t *testing.T) {
 	})
 }
 
-// cancelledRequest waits, and then reports only a cancellation, as some transports do.
-type cancelledRequest struct{}
-
-func (cancelledRequest) RoundTrip(r *http.Request) (*http.Response, error) {
-	<-r.Context().Done()
-	return nil, r.Context().Err()
-}
-
-func TestSilenceIsNoCancellation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, err := eventWatcher{cancelledRequest{}, time.Minute}.RoundTrip(&http.Request{})
-		require.Equal(t, errSilent, err)
+func TestSilenceBeforeTheHeaderEjects(t *testing.T) {
+	inBubble(t, "", func(t *testing.T, n *network) {
+		hung := &counted{Handler: events("1h")}
+		n.start(4, "-backends", n.server(hung), "-backup", n.server(events(first, token, "[DONE]")))
+		for user := range 4 {
+			require.NoError(t, n.ask(user, "Hello", 1))
+		}
+		require.EqualValues(t, 3, hung.Load())
 	})
 }
 
 func TestSlowReaderIsNoSilence(t *testing.T) {
-	inBubble(t, "", func(t *testing.T, n *network) {
-		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, n.server(events(first, token, "1s", token, "[DONE]")), nil)
-		require.NoError(t, err)
-		resp, err := eventWatcher{n.transport, time.Minute}.RoundTrip(req)
-		require.NoError(t, err)
-		defer resp.Body.Close()
-		time.Sleep(time.Hour)
-		text, err := io.ReadAll(resp.Body)
-		require.NoError(t, err)
-		require.Equal(t, stream(first, token, token, "[DONE]"), string(text))
+	inBubble(t, "", func(t *testing.T, _ *network) {
+		body := strings.NewReader(stream(first, token, token, "[DONE]"))
+		require.NoError(t, watchEvents(body, time.NewTimer(time.Minute), time.Minute, func(_, _ []byte) { time.Sleep(time.Hour) }))
 	})
 }

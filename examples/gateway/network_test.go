@@ -70,7 +70,11 @@ type pipeListener struct {
 }
 
 func (l *pipeListener) Addr() net.Addr { return &net.TCPAddr{} }
-func (l *pipeListener) Close() error   { l.close(); return nil }
+
+func (l *pipeListener) Close() error {
+	l.close()
+	return nil
+}
 
 func (l *pipeListener) Accept() (net.Conn, error) {
 	select {
