@@ -5,6 +5,7 @@
 //	go -C bench run . -bench Owner ring    some of them
 //	go -C bench run . -o README.md         into the README
 //	go -C bench run . -o README.md ring    one section of it
+//	go -C bench run . -count 5 slow-disk   some rows of several packages, with slower syncs
 //
 // Each section begins with the package comment of its benchmarks, which states their method, and each
 // table with the comment of its benchmark. A benchmark is named Name/param=value/.../impl=name. If an
@@ -119,36 +120,55 @@ func updatePage(path string, folders []string, p plan) error {
 	return errors.Join(failures...)
 }
 
-// measureSection returns the method and the tables of a folder.
-func measureSection(folder string, p plan) (section, error) {
-	m, err := readMethod(folder)
+// measureSection returns the method and the tables of a folder, or those of slowDiskSection.
+func measureSection(name string, p plan) (section, error) {
+	if name == slowDiskSection {
+		return measureSlowDisk(p)
+	}
+	m, err := readMethod(name)
 	if err != nil {
 		return section{}, err
 	}
-	modules, err := versions(folder)
+	return measureParts(m, []part{{name, p.bench}}, p)
+}
+
+// A part has the benchmarks of a folder that match a pattern.
+type part struct{ folder, bench string }
+
+// measureParts returns a section with the tables of all parts.
+func measureParts(m method, parts []part, p plan) (section, error) {
+	var folders []string
+	for _, part := range parts {
+		folders = append(folders, part.folder)
+	}
+	modules, err := versions(folders...)
 	if err != nil {
 		return section{}, err
-	}
-	var syncs syncTimes
-	between := func() error { return nil }
-	if slices.Contains(foldersThatSync, filepath.Clean(folder)) {
-		between = syncs.sample
 	}
 	facts := []string{origin(), p.sentence()}
-	measured, err := p.measure(folder, between)
-	if err != nil {
-		return section{}, err
+	var syncs syncTimes
+	var failures []string
+	var tables strings.Builder
+	for _, part := range parts {
+		between := func() error { return nil }
+		if slices.Contains(foldersThatSync, filepath.Clean(part.folder)) {
+			between = syncs.sample
+		}
+		measured, err := p.matching(part.bench).measure(part.folder, between)
+		if err != nil {
+			return section{}, err
+		}
+		failures = append(failures, measured.failures...)
+		writeTables(&tables, measured.results, m.tables)
 	}
 	if len(syncs) > 0 {
 		facts = append(facts, syncs.sentence())
 	}
-	for _, benchmark := range measured.failures {
+	for _, benchmark := range failures {
 		facts = append(facts, fmt.Sprintf("A pass was repeated because `%s` failed.", benchmark))
 	}
 	if p.bench != "." {
 		facts = append(facts, fmt.Sprintf("The run included only the benchmarks that match `%s`.", p.bench))
 	}
-	var tables strings.Builder
-	writeTables(&tables, measured.results, m.tables)
 	return section{m.section, strings.Join(facts, " "), modules, tables.String()}, nil
 }

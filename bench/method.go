@@ -68,10 +68,14 @@ func markdown(text string) string {
 	return string(printer.Markdown(new(comment.Parser).Parse(text)))
 }
 
-// versions lists the modules of others that the benchmarks of a folder import, each with its version.
-func versions(folder string) ([]string, error) {
+// versions lists the modules of others that the benchmarks of the folders import, each with its version.
+func versions(folders ...string) ([]string, error) {
 	const importsOfThisModule = `{{if and .Module .Module.Main}}{{join .Imports "\n"}}{{end}}`
-	imports, err := goList("-deps", "-test", "-f", importsOfThisModule, "./"+folder)
+	arguments := []string{"-deps", "-test", "-f", importsOfThisModule}
+	for _, folder := range folders {
+		arguments = append(arguments, "./"+folder)
+	}
+	imports, err := goList(arguments...)
 	if err != nil {
 		return nil, err
 	}

@@ -24,6 +24,7 @@ const introduction = `A program writes this page, and [performance](../docs/perf
 	BENCH_NETWORK=1 go -C bench run . -o README.md -count 3 network    # only on request, as root
 	BENCH_JOB_RUNS=100000 go -C bench run . -o README.md -count 1 -bench Aged memory    # only on request
 	BENCH_AGED_GROUPS=1 go -C bench run . -o README.md -count 1 -bench AgedGroups raft    # only on request
+	go -C bench run . -o README.md -count 5 slow-disk    # only on request, with strace
 
 The program saves each section as soon as it is measured. The flag -count sets the number of runs, and -bench selects tables. With both -bench and -o, a section keeps its other tables. A run of a whole section keeps the tables Aged and AgedGroups. The machine is a virtual one that shares its processors, so a lead can change by half or more between two runs. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations and median latencies.
 

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -15,6 +16,13 @@ import (
 type plan struct {
 	bench, benchtime string
 	count            int
+	wrapper          []string // a command that starts the program of the benchmarks, if any
+}
+
+// matching returns the same plan for other benchmarks.
+func (p plan) matching(bench string) plan {
+	p.bench = bench
+	return p
 }
 
 // sentence tells a reader of the page how the values were measured.
@@ -123,12 +131,19 @@ func (p plan) measure(folder string, between func() error) (measurement, error) 
 		return measurement{}, err
 	}
 	return p.repeat(func(pattern string) (string, error) {
-		cmd := exec.Command(program, "-test.run=^$", "-test.benchmem", "-test.bench="+pattern, "-test.benchtime="+p.benchtime)
-		cmd.Dir = folder
-		cmd.Env = append(cmd.Environ(), fmt.Sprint("BENCH_RUNS=", p.count))
-		output, err := runAndShow(cmd)
+		output, err := runAndShow(p.command(program, folder, pattern))
 		return output, errors.Join(err, between())
 	})
+}
+
+// command returns the command for one pass over the benchmarks that match a pattern.
+func (p plan) command(program, folder, pattern string) *exec.Cmd {
+	benchmarks := []string{program, "-test.run=^$", "-test.benchmem", "-test.bench=" + pattern, "-test.benchtime=" + p.benchtime}
+	line := slices.Concat(p.wrapper, benchmarks)
+	cmd := exec.Command(line[0], line[1:]...)
+	cmd.Dir = folder
+	cmd.Env = append(cmd.Environ(), fmt.Sprint("BENCH_RUNS=", p.count))
+	return cmd
 }
 
 // runAndShow returns the output of a command, and copies it to the standard error.

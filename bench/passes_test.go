@@ -74,3 +74,14 @@ func TestTheTimeOfABareSyncIsMeasured(t *testing.T) {
 	require.Contains(t, syncTimes{3e5, 1e5, 2e6}.sentence(), "300 µs (100 µs to 2 ms in 3 samples")
 	require.Subset(t, benchFolders(), foldersThatSync)
 }
+
+func TestAWrapperStartsTheBenchmarks(t *testing.T) {
+	p := plan{benchtime: "1x", count: 5}
+	plain := p.command("program", "folder", "Put")
+	require.Equal(t, []string{"program", "-test.run=^$", "-test.benchmem", "-test.bench=Put", "-test.benchtime=1x"}, plain.Args)
+	p.wrapper = []string{"tracer", "-f"}
+	wrapped := p.matching("Put").command("program", "folder", "Put")
+	require.Equal(t, append([]string{"tracer", "-f"}, plain.Args...), wrapped.Args)
+	require.Equal(t, "folder", wrapped.Dir)
+	require.Contains(t, wrapped.Env, "BENCH_RUNS=5")
+}

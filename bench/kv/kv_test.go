@@ -19,6 +19,7 @@ package kv
 
 import (
 	"fmt"
+	"os"
 	"os/exec"
 	"strconv"
 	"strings"
@@ -39,6 +40,8 @@ const (
 
 	manyClients = 64
 	longRunTime = 25 * time.Second
+
+	slowDiskRunTime = 4 * time.Second // a run past a snapshot would take a minute there
 )
 
 func TestMain(m *testing.M) { servers.Main(m) }
@@ -80,6 +83,17 @@ type implementation struct {
 	runMany func(*testing.B, servers.Cluster, servers.Command) servers.Result
 }
 
+// run measures one cell.
+func (impl implementation) run(b *testing.B, c servers.Cluster, clients int, command servers.Command) servers.Result {
+	switch {
+	case os.Getenv("BENCH_SLOW_DISK") != "":
+		return c.Run(b, clients, slowDiskRunTime, command)
+	case clients == manyClients && impl.runMany != nil:
+		return impl.runMany(b, c, command)
+	}
+	return c.Run(b, clients, runTime, command)
+}
+
 func skipUnlessInstalled(b *testing.B, program string) {
 	if _, err := exec.LookPath(program); program != "" && err != nil {
 		b.Skip(err)
@@ -101,11 +115,7 @@ func benchmark(b *testing.B, firstKeys int, command servers.Command, impls []imp
 					c = impl.start(b, b.TempDir(), size)
 					c.Send(run, firstKeys, put)
 				}
-				if clients == manyClients && impl.runMany != nil {
-					impl.runMany(run, c, command).Report(run)
-				} else {
-					c.Run(run, clients, runTime, command).Report(run)
-				}
+				impl.run(run, c, clients, command).Report(run)
 			})
 		}
 		c.Stop()

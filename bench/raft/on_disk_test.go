@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"fmt"
+	"os"
 	"runtime"
 	"sync/atomic"
 	"testing"
@@ -50,14 +51,11 @@ func BenchmarkProposeOnDisk(b *testing.B) {
 }
 
 func proposeOnDisk(b *testing.B, i impl, size, callers int) {
-	const nodes, ageingCallers, periods, singleCommands = 3, 1024, 4, 1000
+	const nodes, ageingCallers = 3, 1024
 	s := onDisk(b, size)
 	c := start(b, i, s)
-	proposeMany(b, c, size, ageingCallers, make([]time.Duration, s.snapshotEvery*13/4))
-	count := periods * s.snapshotEvery
-	if callers == 1 {
-		count = singleCommands
-	}
+	ageing, count := commandsOfRun(s, callers)
+	proposeMany(b, c, size, ageingCallers, make([]time.Duration, ageing))
 	latencies := make([]time.Duration, count)
 	proposeMany(b, c, size, callers, latencies[:count/100]) // warms up
 
@@ -73,11 +71,22 @@ func proposeOnDisk(b *testing.B, i impl, size, callers int) {
 
 	snapshots := float64(snapshotsTaken.Load()) / nodes / float64(b.N)
 	if callers > 1 && !testing.Short() {
-		require.InDelta(b, periods, snapshots, 1, "snapshots of each node")
+		require.InDelta(b, count/s.snapshotEvery, snapshots, 1, "snapshots of each node")
 	}
 	b.ReportMetric(snapshots, "snapshots")
 	b.ReportMetric(float64(count*b.N)/b.Elapsed().Seconds(), "op/s")
 	reportCosts(b, count*b.N, latencies, cpu, &before, &after)
+}
+
+// commandsOfRun returns how many commands a group gets before a run, and how many during it.
+func commandsOfRun(s settings, callers int) (ageing, measured int) {
+	switch {
+	case os.Getenv("BENCH_SLOW_DISK") != "":
+		return 5000, 15_000 // seven snapshots would take minutes there
+	case callers == 1:
+		return s.snapshotEvery * 13 / 4, 1000
+	}
+	return s.snapshotEvery * 13 / 4, s.snapshotEvery * 4
 }
 
 // onDisk returns the settings of a group with snapshots, for commands of this size.
