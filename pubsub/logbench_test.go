@@ -16,7 +16,7 @@ import (
 
 // filledLog returns a log on the real disk, to which 64 callers have appended n messages of 1 KiB.
 func filledLog(b *testing.B, n int) *Log {
-	l, err := OpenLog(b.TempDir(), LogConfig{})
+	l, err := OpenLog(b.TempDir(), LogConfig{ProgressSyncDelay: *syncDelay})
 	require.NoError(b, err)
 	b.Cleanup(func() { require.NoError(b, l.Close()) })
 	value := make([]byte, 1<<10)
