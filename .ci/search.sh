@@ -19,7 +19,7 @@ step_platforms-all() {
 
 # The tests have to find planted bugs, and have to pass correct services.
 step_mutants() {
-	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./gossip ./quorum ./ratelimit ./pbft/internal/core -run '^TestMutants$' -mutants
+	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./gossip ./quorum ./ratelimit ./pubsub ./pbft/internal/core -run '^TestMutants$' -mutants
 	with_more_memory go test -count=1 -timeout 1h ./server/servertest -skip '^TestCorrectServicesPass$' -mutants
 	SIM_SEEDS=200 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestCorrectServicesPass$' -mutants
 }
@@ -46,6 +46,7 @@ search_seeds() {
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./overload
 	SIM_SEEDS=500 go -C verify test -count=1 -timeout 2h ./ordinary
 	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500
+	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500 -pubsub.syncdelay 100ms
 	go test -count=1 -timeout 1h ./pubsub/internal/group -group.seeds 10000
 	SIM_SEEDS=500 go -C pubsub/kafka test -count=1 -timeout 1h . -run '^Test(Churn|NoOwner|Memory)' -backlog 1000000
 }

@@ -20,7 +20,7 @@ jobs:
         include: # all default steps of .ci/run, as its step workflow checks
           - { name: source, steps: platforms vet lint workflow api tidy }
           - { name: race detector, steps: race }
-          - { name: library, steps: format golden test newest-go 32bit windows fuzz bench }
+          - { name: library, steps: format golden test sync-delay newest-go 32bit windows fuzz bench }
           - { name: real processes, steps: verify examples data upgrade }
           - { name: adapters, steps: adapters nats kafka behaviour-sample installs }
           - { name: govulncheck, steps: vulnerabilities }

@@ -2,6 +2,7 @@ package pubsubtest_test
 
 import (
 	"errors"
+	"flag"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -14,11 +15,13 @@ import (
 	"github.com/parley-go/parley/transport/tcp"
 )
 
+var syncDelay = flag.Duration("pubsub.syncdelay", 0, "the ProgressSyncDelay of each Log")
+
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // openLog uses small files, so that topics have several.
 func openLog(t *testing.T, dir string) *pubsub.Log {
-	log, err := pubsub.OpenLog(dir, pubsub.LogConfig{SegmentSize: 4 << 10})
+	log, err := pubsub.OpenLog(dir, pubsub.LogConfig{SegmentSize: 4 << 10, ProgressSyncDelay: *syncDelay})
 	require.NoError(t, err)
 	return log
 }
