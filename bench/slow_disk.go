@@ -18,7 +18,7 @@ var slowDiskParts = []part{
 	{"kv", `^BenchmarkPut$/^clients=64$/^impl=(parley|etcd)$`},
 	{"raft", `^BenchmarkProposeOnDisk$/^size=16$/^callers=64$`},
 	{"pubsub", `^BenchmarkAppend$/^callers=64$`},
-	{"pubsub", `^BenchmarkConsume$/./^handlers=64$|^BenchmarkConsume$/./^handlers=1$/^via=memory$`},
+	{"pubsub", `^BenchmarkConsume$/./^handlers=64$/./^impl=|^BenchmarkConsume$/./^handlers=1$/^via=memory$`},
 }
 
 // delaySyncs starts a program whose syncs return 2 ms late, like those of its children.
