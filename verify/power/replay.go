@@ -16,10 +16,17 @@ import (
 type result struct {
 	cuts, possible int
 	failures       []error // at most one for each cut
+
+	hasUnsynced bool // the workload goes on without waiting for its syncs
+	setbacks    int  // the cuts that have undone more than one unsynced step
 }
 
 func (r result) String() string {
-	return fmt.Sprintf("%d of %d possible cuts: %d lost data, %d failed otherwise", r.cuts, r.possible, r.losses(), len(r.failures)-r.losses())
+	text := fmt.Sprintf("%d of %d possible cuts: %d lost data, %d failed otherwise", r.cuts, r.possible, r.losses(), len(r.failures)-r.losses())
+	if r.hasUnsynced {
+		text += fmt.Sprintf("; %d undid unsynced progress", r.setbacks)
+	}
+	return text
 }
 
 func (r result) losses() (n int) {
@@ -38,6 +45,8 @@ func (r result) verdict(j job) error {
 		return errors.New("the control has lost no data, so the other jobs might not notice a missing sync")
 	case !j.isControl() && len(r.failures) > 0:
 		return r.failures[0]
+	case !j.isControl() && r.hasUnsynced && r.setbacks == 0:
+		return errors.New("no cut has undone unsynced progress, so the job has not tested that")
 	}
 	return nil
 }
@@ -48,14 +57,18 @@ func replay(machine *guest.Machine, j job, events []blocklog.Event, random *rand
 	if err != nil {
 		return result{}, err
 	}
-	found := result{possible: len(possible)}
+	found := result{possible: len(possible), hasUnsynced: len(possible[len(possible)-1].Reached) > 0}
 	for _, cut := range drawCuts(j, possible, random) {
 		if err := machine.MountCut(cut.Durable, blocklog.Tear(cut.Unflushed, random)); err != nil {
 			return result{}, fmt.Errorf("%s: %w", cut, err)
 		}
 		found.cuts++
-		if err := checkStore(j, cut.Acknowledged); err != nil {
+		undone, err := checkStore(j, cut)
+		if err != nil {
 			found.failures = append(found.failures, fmt.Errorf("%s: %w", cut, err))
+		}
+		if undone > 1 { // a cut can undo the step that is running, even if each step waits for its sync
+			found.setbacks++
 		}
 		if err := machine.UnmountCut(); err != nil {
 			return result{}, errors.Join(append(found.failures, err)...)
@@ -80,21 +93,28 @@ func drawCuts(j job, possible []blocklog.Cut, random *rand.Rand) []blocklog.Cut 
 	return drawn
 }
 
-// checkStore checks that the store opens, has all that it has acknowledged, and accepts a write.
-func checkStore(j job, acknowledged blocklog.Counters) (err error) {
+// checkStore checks that the store opens, has all that it has acknowledged, has skipped nothing, and
+// accepts a write. It returns by how much the cut has set back the unsynced counters.
+func checkStore(j job, cut blocklog.Cut) (undone int, err error) {
 	found := blocklog.Counters{}
 	store, err := j.workload.Open(dataDir, func(counter string, value int) { found[counter] = value })
 	if err != nil {
-		return err
+		return 0, err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	for counter := range acknowledged {
-		if err := acknowledged.Check(counter, found[counter]); err != nil {
-			return err
+	for counter := range cut.Acknowledged {
+		if err := cut.Acknowledged.Check(counter, found[counter]); err != nil {
+			return 0, err
 		}
 	}
-	if err := store.Step(); err != nil {
-		return fmt.Errorf("writing after the recovery: %w", err)
+	for counter, reached := range cut.Reached {
+		if err := cut.Reached.CheckReached(counter, found[counter]); err != nil {
+			return 0, err
+		}
+		undone += reached - found[counter]
 	}
-	return nil
+	if err := store.Step(); err != nil {
+		return undone, fmt.Errorf("writing after the recovery: %w", err)
+	}
+	return undone, nil
 }

@@ -10,6 +10,9 @@ import (
 // ErrLost says that a store has less than it has acknowledged.
 var ErrLost = errors.New("acknowledged data is lost")
 
+// ErrSkipped says that a store is further than its workload has ever been.
+var ErrSkipped = errors.New("work is skipped")
+
 // Counters say how much a store has acknowledged, such as the number of its messages.
 type Counters map[string]int
 
@@ -20,6 +23,12 @@ const endMark = "dm-log-writes-end"
 // The name must contain no spaces.
 func Mark(counter string, value int) string { return counter + "=" + strconv.Itoa(value) }
 
+const unsyncedPrefix = "unsynced-"
+
+// Unsynced returns the name for marks which say how far a counter has got without a sync. A crash may
+// leave the counter below the highest of these marks, but not above it.
+func Unsynced(counter string) string { return unsyncedPrefix + counter }
+
 // Check returns [ErrLost] if value is below that of the counter.
 func (c Counters) Check(counter string, value int) error {
 	if value < c[counter] {
@@ -28,7 +37,15 @@ func (c Counters) Check(counter string, value int) error {
 	return nil
 }
 
-func (c Counters) applyMark(mark string) error {
+// CheckReached returns [ErrSkipped] if there is such a counter, and value is above it.
+func (c Counters) CheckReached(counter string, value int) error {
+	if limit, ok := c[counter]; ok && value > limit {
+		return fmt.Errorf("%w: %q is %d, but had only reached %d", ErrSkipped, counter, value, limit)
+	}
+	return nil
+}
+
+func applyMark(mark string, acknowledged, reached Counters) error {
 	if mark == endMark {
 		return nil
 	}
@@ -37,11 +54,15 @@ func (c Counters) applyMark(mark string) error {
 	if err != nil {
 		return fmt.Errorf("mark %q: %w", mark, err)
 	}
-	if err := c.Check(counter, value); err != nil {
+	if counter, ok := strings.CutPrefix(counter, unsyncedPrefix); ok {
+		reached[counter] = max(reached[counter], value)
+		return nil
+	}
+	if err := errors.Join(acknowledged.Check(counter, value), reached.CheckReached(counter, value)); err != nil {
 		return err
 	}
 	if value > 0 {
-		c[counter] = value
+		acknowledged[counter] = value
 	}
 	return nil
 }

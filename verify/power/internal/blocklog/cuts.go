@@ -14,6 +14,7 @@ type Cut struct {
 	Durable      []Write  // these are on the disk; the list begins with that of each earlier cut
 	Unflushed    []Write  // any parts of these may be on the disk
 	Acknowledged Counters // the store must have this much; counters of zero are left out
+	Reached      Counters // the store must not have more; see [Unsynced]
 }
 
 // String names the cut for an error.
@@ -24,14 +25,15 @@ func (c Cut) String() string {
 // Cuts returns the cuts at the last moments before more writes become durable, because the store has
 // acknowledged most by then, and one at the end. A flush has two cuts: without its writes, and with them.
 //
-// The error is [ErrLost] if a counter has decreased during the recording, such as after a kill.
+// The error is [ErrLost] if a counter has decreased during the recording, such as after a kill,
+// and [ErrSkipped] if it has passed its unsynced marks.
 // A recording without acknowledgements is an error, too, because no cut of it could lose data.
 func Cuts(events []Event) ([]Cut, error) {
 	var cuts []Cut
 	var durable, unflushed []Write
-	acknowledged := Counters{}
+	acknowledged, reached := Counters{}, Counters{}
 	addCut := func(event int, torn []Write) {
-		cuts = append(cuts, Cut{event, durable, torn, maps.Clone(acknowledged)})
+		cuts = append(cuts, Cut{event, durable, torn, maps.Clone(acknowledged), maps.Clone(reached)})
 	}
 	for i, e := range events {
 		if e.Flush && len(unflushed) > 0 {
@@ -42,7 +44,7 @@ func Cuts(events []Event) ([]Cut, error) {
 		}
 		switch {
 		case e.Mark != "":
-			if err := acknowledged.applyMark(e.Mark); err != nil {
+			if err := applyMark(e.Mark, acknowledged, reached); err != nil {
 				return nil, fmt.Errorf("event %d, without a power cut: %w", i, err)
 			}
 		case len(e.Data) > 0 && e.FUA:

@@ -20,16 +20,28 @@ func TestOnlyFlushedAndForcedWritesAreDurable(t *testing.T) {
 	})
 	require.NoError(t, err)
 	require.Equal(t, []Cut{
-		{Event: 2, Acknowledged: Counters{}},
-		{Event: 2, Acknowledged: Counters{}, Unflushed: []Write{plain}},
-		{Event: 2, Acknowledged: Counters{}, Durable: []Write{plain}},
-		{Event: 6, Acknowledged: Counters{"n": 1}, Durable: []Write{plain, forced}},
+		{Event: 2, Acknowledged: Counters{}, Reached: Counters{}},
+		{Event: 2, Acknowledged: Counters{}, Reached: Counters{}, Unflushed: []Write{plain}},
+		{Event: 2, Acknowledged: Counters{}, Reached: Counters{}, Durable: []Write{plain}},
+		{Event: 6, Acknowledged: Counters{"n": 1}, Reached: Counters{}, Durable: []Write{plain, forced}},
 	}, cuts)
 }
 
 func TestDecreasingCounterIsALoss(t *testing.T) {
 	_, err := Cuts([]Event{{Mark: Mark("n", 2)}, {Mark: Mark("n", 1)}, {Mark: Mark("n", 2)}})
 	require.ErrorIs(t, err, ErrLost)
+}
+
+func TestUnsyncedMarksMayDecreaseAndLimitTheirCounter(t *testing.T) {
+	unsynced := []Event{{Mark: Mark(Unsynced("n"), 3)}, {Mark: Mark(Unsynced("n"), 2)}}
+	cuts, err := Cuts(append(unsynced, Event{Mark: Mark("n", 1)}))
+	require.NoError(t, err)
+	require.Equal(t, []Cut{{Event: 3, Acknowledged: Counters{"n": 1}, Reached: Counters{"n": 3}}}, cuts)
+
+	_, err = Cuts(append(unsynced, Event{Mark: Mark("n", 3)}))
+	require.NoError(t, err)
+	_, err = Cuts(append(unsynced, Event{Mark: Mark("n", 4)}))
+	require.ErrorIs(t, err, ErrSkipped)
 }
 
 func TestRecordingNeedsAnAcknowledgement(t *testing.T) {

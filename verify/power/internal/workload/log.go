@@ -5,16 +5,21 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/pubsub"
 )
 
 const (
 	topic = "orders"
 	group = "billing"
+
+	messagesDir = topic + ".messages"
 )
 
 // These intervals count messages.
@@ -28,11 +33,13 @@ const (
 // topic is created and deleted.
 type logDriver struct {
 	config pubsub.LogConfig
+	dir    string
 	log    *pubsub.Log
 	last   int // the offset of the newest message
 }
 
 func (d *logDriver) open(dir string, opened *closers) (err error) {
+	d.dir = dir
 	if d.log, err = pubsub.OpenLog(dir, d.config); err != nil {
 		return err
 	}
@@ -41,39 +48,81 @@ func (d *logDriver) open(dir string, opened *closers) (err error) {
 }
 
 func (d *logDriver) check(ctx context.Context, report Report) error {
-	if err := d.checkMessages(ctx); err != nil {
+	if err := d.checkTopics(ctx, report); err != nil {
 		return err
 	}
-	report("messages", d.last)
 	if err := d.checkGroup(ctx, report); err != nil {
 		return err
 	}
-	var topics []string
-	for _, t := range d.log.Topics() {
-		if t.Damage != "" {
-			return fmt.Errorf("%w: topic %s: %s", ErrWrong, t.Name, t.Damage)
-		}
-		topics = append(topics, t.Name)
-	}
+	topics := d.log.Topics()
 	for offset := deleteEvery; offset <= d.last; offset += deleteEvery {
-		if name := deletedTopic(offset); !slices.Contains(topics, name) {
+		name := deletedTopic(offset)
+		if !slices.ContainsFunc(topics, func(t pubsub.Topic) bool { return t.Name == name }) {
 			report(name, 1)
 		}
 	}
 	return nil
 }
 
-// checkMessages begins at any offset, because retention deletes the oldest messages.
-func (d *logDriver) checkMessages(ctx context.Context) error {
-	for m, err := range d.log.Read(ctx, topic, pubsub.Oldest) {
-		if errors.Is(err, pubsub.ErrNotFound) {
-			return nil
+func (d *logDriver) checkTopics(ctx context.Context, report Report) error {
+	for _, t := range d.log.Topics() {
+		if t.Damage != "" {
+			return fmt.Errorf("%w: topic %s: %s", ErrWrong, t.Name, t.Damage)
 		}
+		if t.Name != topic {
+			continue
+		}
+		if err := errors.Join(d.checkRetention(t), d.checkMessages(ctx, t.First)); err != nil {
+			return err
+		}
+	}
+	report("messages", d.last)
+	return nil
+}
+
+// checkRetention allows a topic to lack its oldest messages only if it would exceed MaxBytes with one
+// more file. The header of a file has the size of the one before.
+func (d *logDriver) checkRetention(t pubsub.Topic) error {
+	if t.First == 1 {
+		return nil
+	}
+	oldest, err := d.oldestFile(messagesDir)
+	if err != nil {
+		return err
+	}
+	if limit := d.config.MaxBytes; limit == 0 || t.Bytes+oldest.PrevEnd <= limit {
+		return fmt.Errorf("%w: message %d is missing, although its file has %d bytes, the later ones have %d, and MaxBytes is %d",
+			ErrWrong, t.First-1, oldest.PrevEnd, t.Bytes, limit)
+	}
+	return nil
+}
+
+// oldestFile returns the header of the oldest file in a directory of the Log.
+func (d *logDriver) oldestFile(dir string) (segment.Header, error) {
+	paths, _ := filepath.Glob(filepath.Join(d.dir, dir, "*.wal")) // sorted
+	if len(paths) == 0 {
+		return segment.Header{}, fmt.Errorf("found no file in %s", dir)
+	}
+	data, err := os.ReadFile(paths[0])
+	if err != nil {
+		return segment.Header{}, err
+	}
+	number, _ := segment.ParseNumber(filepath.Base(paths[0]), ".wal")
+	header, _, wrong := segment.DecodeHeader(data, "PARLEYPS", number)
+	if wrong != "" {
+		return header, fmt.Errorf("%w: %s: %s", ErrWrong, paths[0], wrong)
+	}
+	return header, nil
+}
+
+func (d *logDriver) checkMessages(ctx context.Context, first pubsub.Offset) error {
+	d.last = int(first) - 1
+	for m, err := range d.log.Read(ctx, topic, pubsub.Oldest) {
 		if err != nil {
 			return err
 		}
 		offset := int(m.Offset)
-		if d.last > 0 && offset != d.last+1 {
+		if offset != d.last+1 {
 			return fmt.Errorf("%w: message %d follows %d", ErrWrong, offset, d.last)
 		}
 		if !bytes.Equal(m.Value, value(offset)) {
@@ -109,23 +158,31 @@ func (d *logDriver) checkGroup(ctx context.Context, report Report) error {
 
 // checkDeadLetters allows additional ones, because a crash can use up the only delivery of a message.
 func (d *logDriver) checkDeadLetters(ctx context.Context, settled int) error {
-	found := map[int]bool{}
-	for letter, err := range d.log.DeadLetters(ctx, topic, group) {
-		if err != nil {
-			return err
-		}
-		offset := int(letter.Offset)
-		if !bytes.Equal(letter.Value, value(offset)) {
-			return fmt.Errorf("%w: dead letter %d", ErrWrong, offset)
-		}
-		found[offset] = true
+	found, err := d.readDeadLetters(ctx)
+	if err != nil {
+		return err
 	}
 	for offset := deadLetterEvery; offset <= settled; offset += deadLetterEvery {
-		if !found[offset] {
+		if !slices.Contains(found, offset) {
 			return fmt.Errorf("%w: dead letter %d is missing", ErrWrong, offset)
 		}
 	}
 	return nil
+}
+
+// readDeadLetters checks the bytes of the dead letters, and returns their offsets.
+func (d *logDriver) readDeadLetters(ctx context.Context) (offsets []int, err error) {
+	for letter, err := range d.log.DeadLetters(ctx, topic, group) {
+		if err != nil {
+			return nil, err
+		}
+		offset := int(letter.Offset)
+		if !bytes.Equal(letter.Value, value(offset)) {
+			return nil, fmt.Errorf("%w: dead letter %d", ErrWrong, offset)
+		}
+		offsets = append(offsets, offset)
+	}
+	return offsets, nil
 }
 
 func (d *logDriver) step(ctx context.Context, report Report) error {

@@ -22,7 +22,8 @@ var ErrWrong = errors.New("wrong contents")
 const timeout = 2 * time.Minute
 
 // A Report receives how far a store is, such as the number of its messages: when the store is opened,
-// and after each acknowledged write. No later crash may leave the counter below that value.
+// and after each acknowledged write. No later crash may leave the counter below that value. The
+// exception is a counter whose name comes from [blocklog.Unsynced].
 type Report func(counter string, value int)
 
 // A Workload is a store with its settings and its steps.
@@ -37,6 +38,7 @@ var (
 	DefaultWAL = Workload{"wal-defaults", func() driver { return &walDriver{} }}
 	Log        = Workload{"log", func() driver { return &logDriver{config: pubsub.LogConfig{SegmentSize: 16 << 10, MaxBytes: 64 << 10}} }}
 	DefaultLog = Workload{"log-defaults", func() driver { return &logDriver{} }}
+	DelayedLog = Workload{"log-delayed", newDelayedLogDriver}
 	Bolt       = Workload{"bolt", func() driver { return &quorumDriver{openStorage: openBolt} }}
 	Pebble     = Workload{"pebble", func() driver { return &quorumDriver{openStorage: openPebble} }}
 	Replicate  = Workload{"replicate", func() driver { return &replicateDriver{} }}
