@@ -63,7 +63,7 @@ step_oldest-go() {
 newest_go=go1.27.3 # the go command downloads it
 
 step_newest-go() {
-	GOTOOLCHAIN=$newest_go step_test
+	GOTOOLCHAIN=$newest_go with_more_memory step_test
 	GOTOOLCHAIN=$newest_go go -C verify test -count=1 ./roundtrippers # its oracle is net/http, which changes
 }
 
