@@ -24,6 +24,7 @@ func (a *ageCheck) pause() {
 // runAndRestart calls work, closes the log before or after the first pass of retention, and opens it later.
 func (a *ageCheck) runAndRestart(work func()) {
 	work()
+	a.status() // stores the dead letters that a fault has left due; retention keeps their messages until then
 	for _, m := range a.messages(Oldest) {
 		a.times[m.Offset] = m.Time
 	}
