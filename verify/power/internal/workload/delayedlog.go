@@ -174,6 +174,9 @@ func (d *delayedLogDriver) handleUntil(ctx context.Context, settled int, report 
 }
 
 func (d *delayedLogDriver) endRound(ctx context.Context, report Report) error {
+	if err := d.waitForLastResult(ctx); err != nil {
+		return err
+	}
 	if _, err := d.log.RedeliverAll(ctx, topic, group); err != nil {
 		return err
 	}
@@ -190,6 +193,18 @@ func (d *delayedLogDriver) endRound(ctx context.Context, report Report) error {
 		}
 	}
 	return errors.Join(d.checkDeletedFile(messagesDir), d.checkDeletedFile(lettersDir))
+}
+
+// waitForLastResult keeps the dead letters from returning before the last message is settled, which is
+// no place of the series. After a crash, they may have returned already.
+func (d *delayedLogDriver) waitForLastResult(ctx context.Context) error {
+	for {
+		status, err := d.log.Status(ctx, topic, group)
+		if err != nil || status.Unsettled() == 0 || status.DeadLetters == 0 {
+			return err
+		}
+		time.Sleep(time.Millisecond)
+	}
 }
 
 // waitForSync uses, in turn, each thing that promises a sync of the progress.
