@@ -19,8 +19,6 @@ import (
 const (
 	// maxUnwatched is a time that is too short for a topic to lose messages and to grow back.
 	maxUnwatched = time.Second
-	// maxClockSkew is how far the times of a stream may go back when its leader changes.
-	maxClockSkew = 5 * time.Second
 	// maxComparisons is how often a reader asks for a message that it needs only for a comparison.
 	maxComparisons = 3
 )
@@ -36,8 +34,9 @@ func transferTime(records []record) time.Duration {
 
 // passedMessages is what a reader knows of the messages before its next one.
 type passedMessages struct {
-	first, last mark  // that it knows of; the time of last is 0 until it has fetched one
-	newest      int64 // no message from first to last has a later time
+	first  uint64 // the lowest offset that it knows of
+	last   mark   // its time is 0 until the reader has fetched a message
+	newest int64  // no message from first to last has a later time
 
 	confirmed   time.Time // when the topic was known to have them; zero after a failure
 	comparedEnd mark      // the last message of the topic at the latest comparison
@@ -48,28 +47,36 @@ type passedMessages struct {
 // after deletions and restarts, so that time is only a bound, together with the server's clock.
 func (p *passedMessages) beginAtEnd(info js.StreamInfo) {
 	state := info.State
-	p.first = mark{state.LastSeq, cmp.Or(state.LastTime, info.TimeStamp).UnixNano()}
+	p.first = state.LastSeq
 	p.last.offset = state.LastSeq
-	p.newest = max(p.first.time, info.TimeStamp.UnixNano())
+	p.newest = max(cmp.Or(state.LastTime, info.TimeStamp).UnixNano(), info.TimeStamp.UnixNano())
 	p.comparedEnd = mark{state.LastSeq, state.LastTime.UnixNano()}
 }
 
 func (p *passedMessages) add(r record) {
 	p.last = mark{r.sequence, r.time.UnixNano()}
-	p.first = cmp.Or(p.first, p.last)
+	p.first = cmp.Or(p.first, r.sequence)
 	p.newest = max(p.newest, p.last.time)
 }
 
 // isReplacedBy reports whether a record at a passed offset is certainly a new message.
 func (p *passedMessages) isReplacedBy(r record) bool {
 	stored := r.time.UnixNano()
-	switch {
-	case r.sequence == p.last.offset && p.last.time != 0:
+	if r.sequence == p.last.offset && p.last.time != 0 {
 		return stored != p.last.time
-	case r.sequence < p.first.offset:
-		return stored > max(p.newest, p.first.time+int64(maxClockSkew))
 	}
 	return stored > p.newest
+}
+
+// firstComparable returns the lowest offset at which a message can prove a loss. With replicas, one from
+// before the reader's start cannot: the leader may lag, and an earlier leader's clock may have been ahead.
+func (p *passedMessages) firstComparable(info js.StreamInfo) uint64 {
+	first := max(info.State.FirstSeq, 1)
+	hasFollowers := info.Cluster != nil && len(info.Cluster.Replicas) > 0 // also while a single replica moves
+	if info.Config.Replicas > 1 || hasFollowers {
+		return max(first, p.first)
+	}
+	return first
 }
 
 // checkPassed returns ErrRewound if a new message has an offset that the reader has passed. A topic
@@ -79,7 +86,7 @@ func (r *topicReader) checkPassed(ctx context.Context) error {
 	end := mark{state.LastSeq, state.LastTime.UnixNano()}
 	offset := min(p.last.offset, end.offset)
 	isUnchanged := end == p.last || end == p.comparedEnd && end.offset == offset
-	if isUnchanged || offset < max(state.FirstSeq, 1) {
+	if isUnchanged || offset < p.firstComparable(r.info) {
 		return nil
 	}
 	records, err := r.read(ctx, offset, 1)

@@ -200,27 +200,68 @@ func TestFollowOutlastsTheDeletionOfItsLastMessage(t *testing.T) {
 
 // The first message is from a leader whose clock was ahead, so it has a later time than the second.
 func TestFollowOutlastsALaggingLeader(t *testing.T) {
-	withSite(t, func(t *testing.T, s *site) {
-		s.add("old", 1)
-		lagging := s.stream().CachedInfo()
-		lagging.State.LastTime = time.Now().Add(4 * time.Second)
-		s.add("old", 1)
-		early := s.follow(pubsub.Offset(2))
-		s.relayIf(func(m *nats.Msg) bool {
-			reply := &nats.Msg{Data: must(json.Marshal(lagging))}
-			if !strings.Contains(m.Subject, "STREAM.INFO") {
-				stored := lagging.State.LastTime.Format(time.RFC3339Nano)
-				reply = &nats.Msg{Header: nats.Header{js.StreamHeader: {"parley=orders"}, js.SequenceHeader: {"1"}, js.TimeStampHeaer: {stored}}}
-			}
-			assert.NoError(t, m.RespondMsg(reply))
-			return false
+	for name, replicate := range map[string]func(*js.StreamInfo){
+		"three replicas": func(info *js.StreamInfo) { info.Config.Replicas = 3 },
+		"moving":         func(info *js.StreamInfo) { info.Cluster = &js.ClusterInfo{Replicas: []*js.PeerInfo{{Name: "b"}}} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withSite(t, func(t *testing.T, s *site) {
+				s.add("old", 1)
+				lagging := s.stream().CachedInfo()
+				lagging.State.LastTime = time.Now().Add(time.Hour)
+				replicate(lagging)
+				s.add("old", 1)
+				early := s.follow(pubsub.Offset(2))
+				s.relayIf(func(m *nats.Msg) bool {
+					reply := &nats.Msg{Data: must(json.Marshal(lagging))}
+					if !strings.Contains(m.Subject, "STREAM.INFO") {
+						stored := lagging.State.LastTime.Format(time.RFC3339Nano)
+						reply = &nats.Msg{Header: nats.Header{js.StreamHeader: {"parley=orders"}, js.SequenceHeader: {"1"}, js.TimeStampHeaer: {stored}}}
+					}
+					assert.NoError(t, m.RespondMsg(reply))
+					return false
+				})
+				late := s.follow(pubsub.Offset(3))
+				time.Sleep(time.Minute)
+				s.heal()
+				s.add("new", 1)
+				early.want(keyCounts{"old": 1, "new": 1}, nil)
+				late.want(keyCounts{"new": 1}, nil)
+			})
 		})
-		late := s.follow(pubsub.Offset(3))
-		time.Sleep(time.Minute)
-		s.heal()
+	}
+}
+
+// reportReplicas tells the reader that its stream has three replicas.
+func (s *site) reportReplicas() {
+	conn := s.conn
+	s.relayIf(func(m *nats.Msg) bool {
+		if !strings.Contains(m.Subject, "STREAM.INFO") {
+			return true
+		}
+		// Both calls fail while the server stops.
+		if reply, err := conn.Request(js.DefaultAPIPrefix+strings.TrimPrefix(m.Subject, "relay."), m.Data, time.Second); err == nil {
+			_ = m.Respond(bytes.Replace(reply.Data, []byte(`"num_replicas":1`), []byte(`"num_replicas":3`), 1))
+		}
+		return false
+	})
+}
+
+func TestFollowOfAReplicatedTopicEndsWhenThatHasGrownBackToItsStart(t *testing.T) {
+	withSite(t, func(_ *testing.T, s *site) {
+		restore := s.prepareLoss()
+		replay, late, tail := s.follow(pubsub.Oldest), s.follow(pubsub.Offset(10)), s.follow(pubsub.Offset(16))
+		s.cut()
+		restore()
+		s.reportReplicas()
 		s.add("new", 1)
-		early.want(keyCounts{"old": 1, "new": 1}, nil)
-		late.want(keyCounts{"new": 1}, nil)
+		replay.want(keyCounts{"kept": 5, "lost": 10}, pubsub.ErrRewound)
+		late.want(keyCounts{"lost": 6}, nil)
+		s.add("new", 4)
+		late.want(keyCounts{"lost": 6}, pubsub.ErrRewound)
+		tail.want(keyCounts{}, nil)
+		s.add("new", 20)
+		tail.want(keyCounts{}, pubsub.ErrRewound)
 	})
 }
 
