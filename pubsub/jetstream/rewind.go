@@ -43,10 +43,13 @@ type passedMessages struct {
 	failures    int       // of comparisons in a row
 }
 
-// beginAtEnd does not fetch the last message, which can be large. The server derives LastTime anew
+// beginIfAtEnd does not fetch the last message, which can be large. The server derives LastTime anew
 // after deletions and restarts, so that time is only a bound, together with the server's clock.
-func (p *passedMessages) beginAtEnd(info js.StreamInfo) {
+func (p *passedMessages) beginIfAtEnd(info js.StreamInfo, next uint64) {
 	state := info.State
+	if p.last.offset != 0 || state.LastSeq == 0 || next != state.LastSeq+1 {
+		return
+	}
 	p.first = state.LastSeq
 	p.last.offset = state.LastSeq
 	p.newest = max(cmp.Or(state.LastTime, info.TimeStamp).UnixNano(), info.TimeStamp.UnixNano())

@@ -44,6 +44,21 @@ func TestFollowEndsAtTheFirstMessageAfterARestore(t *testing.T) {
 	}
 }
 
+func TestFollowEndsAfterARestoreThatFollowsItsFirstRequest(t *testing.T) {
+	withSite(t, func(_ *testing.T, s *site) {
+		restore := s.prepareLoss()
+		s.relayIf(func(*nats.Msg) bool {
+			s.cut()
+			return true
+		})
+		l := s.follow(pubsub.Since(time.Now()))
+		restore()
+		s.add("new", 20)
+		s.heal()
+		l.want(keyCounts{}, pubsub.ErrRewound)
+	})
+}
+
 func TestFollowEndsAfterARestoreWhileItsBodyRuns(t *testing.T) {
 	withSite(t, func(_ *testing.T, s *site) {
 		restore := s.prepareLoss()
