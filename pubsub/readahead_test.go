@@ -67,3 +67,17 @@ func TestRemoteReaderNeedsNoRoundTripForEachPage(t *testing.T) {
 		}
 	})
 }
+
+// On this link, a comparison waits behind all pages that were requested before it.
+func TestSlowLoopAndSlowLinkWorkAtTheSameTime(t *testing.T) {
+	const pages, each = 30, 2 * time.Second // for the link, and for the loop
+	config := sim.Config{Seed: 1, Faults: sim.Faults{Bandwidth: 150_000}}
+	withLargeTopic(t, config, times(pages, 300_000), func(t *testing.T, client *Client, _ []Record) {
+		start := time.Now()
+		for _, err := range client.Read(t.Context(), "t", Oldest) {
+			require.NoError(t, err)
+			time.Sleep(each)
+		}
+		require.Less(t, time.Since(start), pages*each*5/4, "in virtual time")
+	})
+}
