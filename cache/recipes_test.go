@@ -185,3 +185,88 @@ func TestOnlyAMissingRowIsNotFound(t *testing.T) {
 		c.requireEverywhere("Ann")
 	})
 }
+
+// restartOwner gives the node a another release.
+func (c *cluster) restartOwner(config cache.Config) {
+	c.Crash("a")
+	_ = c.a.Close()
+	config.Transport, config.Members = c.Restart("a", nil), []string{"a", "b", "c"}
+	node := must(cache.Start(config))
+	c.T().Cleanup(func() { _ = node.Close() })
+	c.a = node
+	c.pass(3 * time.Second)
+}
+
+func TestBothFormatsFollowTheDatabaseThroughFaults(t *testing.T) {
+	var db database
+	var source *flakySource
+	load := loadBothFormats(func(ctx context.Context, id string) ([]byte, error) {
+		if err := source.call(ctx); err != nil {
+			return nil, err
+		}
+		return db.read(ctx, id)
+	})
+	runCluster(t, cache.Config{Load: load, TTL: 20 * time.Second}, func(t *testing.T, c *cluster) {
+		source = newFlakySource()
+		ctx := t.Context()
+		requireBoth := func(want string) {
+			c.requireEverywhere(want)
+			for _, node := range c.nodes() {
+				require.Equal(t, fmt.Sprintf("name=%q", want), string(must(node.Get(ctx, newFormat+c.key)).Value))
+			}
+		}
+		check(db.write(ctx, c.key, []byte("Ann")))
+		requireBoth("Ann")
+		check(db.write(ctx, c.key, []byte("Anna"))) // the writer crashes before it invalidates
+		c.pass(20 * time.Second)
+		requireBoth("Anna")
+
+		check(db.write(ctx, c.key, []byte("Ann"))) // the database is restored
+		require.NoError(t, c.b.InvalidateAll(ctx))
+		requireBoth("Ann")
+
+		require.NoError(t, invalidateBothFormats(ctx, c.b, c.key))
+		source.fail(ctx)
+		for _, key := range []string{c.key, newFormat + c.key} {
+			_, err := c.b.Get(ctx, key)
+			require.Error(t, err)
+			require.NotErrorIs(t, err, cache.ErrNotFound)
+		}
+		source.down.Store(false)
+		c.pass(10 * time.Second)
+		requireBoth("Ann")
+	})
+}
+
+func TestCachedTokenIsReplacedWhenRefusedAndInARollout(t *testing.T) {
+	var issued atomic.Int32
+	issueFor := func(lifetime time.Duration) cache.Config {
+		return tokenConfig(func(context.Context, string) ([]byte, time.Duration, error) {
+			return fmt.Append(nil, "token ", issued.Add(1)), lifetime, nil
+		})
+	}
+	runCluster(t, issueFor(time.Hour), func(t *testing.T, c *cluster) {
+		c.requireEverywhere("token 1")
+		c.pass(time.Minute) // a restored issuer would forget the token, and could not tell the cache
+		c.requireEverywhere("token 1")
+		require.NoError(t, c.b.Invalidate(t.Context(), c.key))
+
+		c.restartOwner(issueFor(15 * time.Second))
+		c.requireEverywhere("token 2")
+		c.pass(5 * time.Second)
+		c.requireEverywhere("token 3") // the old nodes follow the lifetime of the new one
+	})
+}
+
+func TestMissingRowIsAnErrorUntilItsOwnerIsUpgraded(t *testing.T) {
+	query := func(context.Context, string) ([]byte, error) { return nil, sql.ErrNoRows }
+	upgraded := cache.Config{Load: withNotFound(query)}
+	runCluster(t, upgraded, func(t *testing.T, c *cluster) {
+		c.restartOwner(cache.Config{Load: query})
+		err := c.getError(c.b)
+		require.Error(t, err)
+		require.NotErrorIs(t, err, cache.ErrNotFound)
+		c.restartOwner(upgraded)
+		require.ErrorIs(t, c.getError(c.b), cache.ErrNotFound)
+	})
+}

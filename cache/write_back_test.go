@@ -3,6 +3,8 @@ package cache_test
 import (
 	"context"
 	"errors"
+	"io"
+	"sync"
 	"testing"
 	"time"
 
@@ -24,7 +26,12 @@ type writeBackSite struct {
 	stopQueue func()
 	nodes     map[string]writeBack
 	caches    map[string]*cache.Cache
+	disks     map[string]*quorum.Memory
+	closers   []io.Closer // of the nodes
+	step      int
 	steps     map[int]func() // what happens at each step of the next Set
+
+	beforeStore func() // runs before a node stores a record
 }
 
 // The steps of a Set.
@@ -47,45 +54,83 @@ func (q steppingQueue) Append(ctx context.Context, topic, key string, value []by
 	return q.Broker.Append(ctx, topic, key, value, headers...)
 }
 
+// A watchedDisk calls beforeStore, if that is set.
+type watchedDisk struct {
+	*quorum.Memory
+	site *writeBackSite
+}
+
+func (d watchedDisk) Put(key string, r quorum.Record) error {
+	if d.site.beforeStore != nil {
+		d.site.beforeStore()
+	}
+	return d.Memory.Put(key, r)
+}
+
 func runWriteBack(t *testing.T, test func(t *testing.T, s *writeBackSite)) {
 	sim.Run(t, sim.Config{}, func(w *sim.World) {
 		s := &writeBackSite{World: w, source: newFlakySource(), nodes: map[string]writeBack{}, caches: map[string]*cache.Cache{}}
 		s.startQueue(w.Join("queue"))
 		defer func() { s.stopQueue() }()
-		step := beforeSet
-		nextStep := func() {
-			if s.steps == nil {
-				return
-			}
-			time.Sleep(time.Second) // a message without a delay is handled before the next step
-			if fault := s.steps[step]; fault != nil {
-				fault()
-			}
-			step++
-		}
-		members := []string{"a", "b", "c"}
-		owners := must(ring.New(ring.Config{VirtualNodes: 4}, ring.Node{Name: "a"}, ring.Node{Name: "b"}, ring.Node{Name: "c"}))
-		for _, name := range members {
-			machine := w.Join(name)
-			recent := must(quorum.Start(quorum.Config{Transport: machine, Ring: owners, Storage: quorum.NewMemory()}))
-			defer recent.Close()
-			queue := must(pubsub.Connect(machine, "queue"))
-			defer queue.Close()
-			node := writeBack{recent: recent, queue: steppingQueue{queue, nextStep}, read: s.db.read, write: s.write}
-			s.nodes[name] = node
-			s.caches[name] = must(node.startCache(machine, members...))
-			defer s.caches[name].Close()
-			go func() {
-				for errors.Is(node.copyToDatabase(machine.Context()), pubsub.ErrNotFound) {
-					time.Sleep(time.Second) // the queue is lost, so the process exits and restarts
-				}
-			}()
-		}
-		time.Sleep(3 * time.Second)
+		s.disks = map[string]*quorum.Memory{"a": quorum.NewMemory(), "b": quorum.NewMemory(), "c": quorum.NewMemory()}
+		s.startNodes(quorum.Config{})
+		defer s.stopNodes()
 		check(s.db.write(w.T().Context(), "42", []byte("old")))
 		s.requireShown("old")
 		test(w.T(), s)
 	})
+}
+
+func (s *writeBackSite) nextStep() {
+	if s.steps == nil {
+		return
+	}
+	time.Sleep(time.Second) // a message without a delay is handled before the next step
+	if fault := s.steps[s.step]; fault != nil {
+		fault()
+	}
+	s.step++
+}
+
+func (s *writeBackSite) startNodes(config quorum.Config) {
+	members := []string{"a", "b", "c"}
+	config.Ring = must(ring.New(ring.Config{VirtualNodes: 4}, ring.Node{Name: "a"}, ring.Node{Name: "b"}, ring.Node{Name: "c"}))
+	for _, name := range members {
+		machine := s.Join(name)
+		config.Transport, config.Storage = machine, watchedDisk{s.disks[name], s}
+		recent := must(quorum.Start(config))
+		queue := must(pubsub.Connect(machine, "queue"))
+		node := writeBack{recent: recent, queue: steppingQueue{queue, s.nextStep}, read: s.db.read, write: s.write}
+		s.nodes[name] = node
+		s.caches[name] = must(node.startCache(machine, members...))
+		s.closers = append(s.closers, s.caches[name], queue, recent, machine)
+		go func() {
+			for errors.Is(node.copyToDatabase(machine.Context()), pubsub.ErrNotFound) {
+				time.Sleep(time.Second) // the queue is lost, so the process exits and restarts
+			}
+		}()
+	}
+	time.Sleep(3 * time.Second)
+}
+
+func (s *writeBackSite) stopNodes() {
+	for _, c := range s.closers {
+		_ = c.Close() // can fail on a crashed node
+	}
+	s.closers = nil
+}
+
+func (s *writeBackSite) copyDisks() map[string]*quorum.Memory {
+	copies := map[string]*quorum.Memory{}
+	for name, disk := range s.disks {
+		copies[name] = quorum.NewMemory()
+		check(copies[name].SaveState(must(disk.LoadState())))
+		for entry, err := range disk.Scan() {
+			check(err)
+			check(copies[name].Put(entry.Key, entry.Record))
+		}
+	}
+	return copies
 }
 
 func (s *writeBackSite) startQueue(machine *sim.Transport) {
@@ -189,6 +234,74 @@ func TestWriteBackIsRepairedAfterARestoredDatabaseAndALostQueue(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		require.Equal(t, "old", s.stored())
 		require.NoError(t, s.nodes["a"].queueAll(t.Context()))
+		s.requireSettled("new")
+	})
+}
+
+// The remaining tests show the limits that the Example states.
+
+// requireBehindUntilRepair waits until the delayed messages are due and the cached values have expired.
+func (s *writeBackSite) requireBehindUntilRepair() {
+	s.T().Helper()
+	time.Sleep(70 * time.Second)
+	s.requireShown("new")
+	require.Equal(s.T(), "old", s.stored())
+	require.NoError(s.T(), s.nodes["a"].queueAll(s.T().Context()))
+	s.requireSettled("new")
+}
+
+func TestWriteBackNeedsARepairAfterItsQueueHasLostAKey(t *testing.T) {
+	runWriteBack(t, func(t *testing.T, s *writeBackSite) {
+		s.source.down.Store(true)
+		require.NoError(t, s.set("b", "new"))
+		s.stopQueue()
+		s.Wipe("queue")
+		time.Sleep(time.Second) // the running handler fails
+		s.source.down.Store(false)
+		s.Restart("queue", s.startQueue)
+		s.requireBehindUntilRepair()
+	})
+}
+
+// Only b stores the value, and it is cut off until the others have handled the delayed message.
+func TestWriteBackNeedsARepairAfterAFailedSetTakesEffectLate(t *testing.T) {
+	runWriteBack(t, func(t *testing.T, s *writeBackSite) {
+		s.beforeStore = sync.OnceFunc(func() { s.Partition([]string{"b"}, []string{"a", "c", "queue"}) })
+		require.Error(t, s.set("b", "new"))
+		s.requireSettled("old")
+		s.Heal()
+		s.requireBehindUntilRepair()
+	})
+}
+
+func TestWriteBackGoesBackWithItsWholeStore(t *testing.T) {
+	runWriteBack(t, func(t *testing.T, s *writeBackSite) {
+		require.NoError(t, s.set("b", "in the backup"))
+		backups := s.copyDisks()
+		require.NoError(t, s.set("b", "new"))
+		s.requireSettled("new")
+
+		s.stopNodes()
+		s.disks = backups
+		s.startNodes(quorum.Config{Restored: true})
+		s.requireShown("in the backup")
+		require.Equal(t, "new", s.stored())
+		require.NoError(t, s.nodes["a"].queueAll(t.Context()))
+		s.requireSettled("in the backup")
+	})
+}
+
+func TestWriteBackOverwritesAReleaseThatWritesThrough(t *testing.T) {
+	runWriteBack(t, func(t *testing.T, s *writeBackSite) {
+		writeThrough := func(value string) {
+			require.NoError(t, s.db.write(t.Context(), "42", []byte(value)))
+			require.NoError(t, s.caches["a"].Invalidate(t.Context(), "42"))
+		}
+		writeThrough("before the first Set")
+		s.requireShown("before the first Set")
+		require.NoError(t, s.set("b", "new"))
+		time.Sleep(time.Second)
+		writeThrough("lost")
 		s.requireSettled("new")
 	})
 }
