@@ -66,6 +66,19 @@ func TestSeatsInALockedRowAreSoldOnce(t *testing.T) {
 	require.EqualValues(t, 9, seats.Value(), "with a merge in place of the lock, two sales take one seat")
 }
 
+func TestReleaseWithAnotherNameSellsNoSeatAndLosesNone(t *testing.T) {
+	seats := crdt.NewBoundedCounter("database")
+	seats.Add(10)
+	row := &lockedRow{state: encode(t, seats)}
+	row.serve(sellSeat)
+	old := loadInto(t, crdt.NewBoundedCounter("web-1"), row.state)
+	_, err := old.Take(1)
+	require.Error(t, err)
+	row.state = encode(t, old)
+	row.serve(sellSeat)
+	require.Equal(t, 10, row.commits)
+}
+
 func TestKeyOfTheRowAsIDCountsEachCommitWithoutGrowing(t *testing.T) {
 	countAs := func(name string) func([]byte) ([]byte, error) {
 		return func(saved []byte) ([]byte, error) {

@@ -197,6 +197,54 @@ func TestFeatureFlagKeepsItsLatestSetting(t *testing.T) {
 	})
 }
 
+// The node c has a release whose flags have another field. Only a has a Storage.
+func TestFeatureFlagGainsAFieldInTwoRollouts(t *testing.T) {
+	type newRollout struct {
+		Percent        int
+		Regions, Plans []string
+	}
+	runCluster(t, sim.Config{}, crdt.NewLWWRegister[Rollout], func(c *cluster[featureFlag]) {
+		config := c.config
+		config.Transport = c.Join("c")
+		upgraded := must(replicate.Start(crdt.NewLWWRegister[newRollout], config))
+		defer upgraded.Close()
+		c.disks["a"] = raft.NewMemoryStorage()
+		c.startAndWait("a", "b")
+		c.NoError(upgraded.Ready(c.within(time.Minute)))
+		clock := vclock.NewHybrid(vclock.HybridConfig{})
+		set := func(name string, r newRollout) {
+			c.NoError(upgraded.Update(c.ctx, name, func(f *crdt.LWWRegister[newRollout]) { f.Set(clock.Now(), r) }))
+			c.sleep(repairTime)
+		}
+		set("checkout", newRollout{Percent: 50})
+		c.Equal(50, must(rolloutOf(c.ctx, c.nodes["a"], "checkout")).Percent)
+
+		tooEarly := newRollout{Plans: []string{"free"}}
+		set("checkout", tooEarly)
+		set("search", tooEarly)
+		for _, node := range []string{"a", "b"} {
+			c.Equal(50, must(rolloutOf(c.ctx, c.nodes[node], "checkout")).Percent, "the last setting that it can read")
+			c.Contains(c.nodes[node].Status().Undecodable, "checkout")
+			_, err := rolloutOf(c.ctx, c.nodes[node], "search")
+			c.Error(err, "the default would turn the feature on")
+		}
+	})
+}
+
+// A new release on b keeps all months, but a still deletes them.
+func TestCountersByMonthKeepWhatEveryReleaseKeeps(t *testing.T) {
+	runCluster(t, sim.Config{}, crdt.NewGCounter, func(c *cluster[*crdt.GCounter]) {
+		c.startWithDisks()
+		for month := time.January; month <= time.March; month++ {
+			now := time.Date(2027, month, 1, 0, 0, 0, 0, time.UTC)
+			c.NoError(countView(c.ctx, c.nodes["b"], now))
+			c.NoError(deleteOldMonths(c.ctx, c.nodes["a"], now))
+			c.sleep(time.Second)
+		}
+		c.Equal([]string{"views/2027-02", "views/2027-03"}, slices.Sorted(c.nodes["b"].Names()))
+	})
+}
+
 func TestCountersByMonthKeepTheLastTwoMonths(t *testing.T) {
 	runCluster(t, sim.Config{}, crdt.NewGCounter, func(c *cluster[*crdt.GCounter]) {
 		endOf := func(month time.Month) time.Time { return time.Date(2027, month+1, 0, 23, 59, 0, 0, time.UTC) }
