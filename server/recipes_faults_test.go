@@ -66,6 +66,16 @@ func (s *recipeSite[S]) stopGracefully(name string) {
 	s.crash(name)
 }
 
+// rollBack restarts a node with the state machine of an older release, which lacks the recipe.
+func (s *recipeSite[S]) rollBack(name string, old raft.StateMachine) {
+	s.stopGracefully(name)
+	current := s.newState
+	s.newState = func(string) raft.StateMachine { return old }
+	s.start(name)
+	s.newState = current
+	s.requireReady(name)
+}
+
 func (s *recipeSite[S]) propose(via string, command []byte) string {
 	result, err := s.servers[via].Propose(s.within(time.Minute), command)
 	require.NoError(s.T(), err)
@@ -280,6 +290,31 @@ func TestOutboxSendsEachMailOnce(t *testing.T) {
 	})
 }
 
+// A withoutOutbox is a release that knows none of the outbox's commands.
+type withoutOutbox struct{ counter }
+
+var errUnknownCommand = errors.New("unknown command")
+
+func (*withoutOutbox) Apply([]raft.Command) error { return errUnknownCommand }
+
+func TestOutboxStopsAnOlderReleaseAndLosesNoMail(t *testing.T) {
+	var receiver mailService
+	original := sendMail
+	defer func() { sendMail = original }()
+	sendMail = receiver.receive
+	simulateRecipe(t, func() *outbox { return &outbox{} }, startSender, func(t *testing.T, s *recipeSite[*outbox]) {
+		leader, follower := s.leaderAndFollower()
+		s.rollBack(follower, &withoutOutbox{})
+		s.propose(leader, placeOrder("tea"))
+		require.ErrorIs(t, s.servers[follower].Run(s.within(time.Minute)), errUnknownCommand)
+		s.crash(follower)
+		s.startReady(follower)
+		time.Sleep(15 * time.Second)
+		require.EqualValues(t, 1, receiver.calls.Load())
+		require.Empty(t, s.states[follower].pending())
+	})
+}
+
 // Had the command without an ID kept its verb, a replay would make its mail pending again.
 func TestOutboxRefusesALogWithoutIDs(t *testing.T) {
 	var box outbox
@@ -335,5 +370,20 @@ func TestIndexInTheResultRisesUntilABackupIsRestoredTwice(t *testing.T) {
 		require.IsIncreasing(t, indexes)
 		s.replaceCluster(backup)
 		require.Less(t, next("a"), slices.Max(indexes), "the limit that Command.Index documents")
+	})
+}
+
+func TestIndexInTheResultIsMissingUnderAnOlderLeader(t *testing.T) {
+	simulateRecipe(t, func() *indexInResult { return &indexInResult{} }, nil, func(t *testing.T, s *recipeSite[*indexInResult]) {
+		upgraded, old := s.leaderAndFollower()
+		s.rollBack(old, &counter{})
+		proposeAndCompare := func() (hasIndex bool) {
+			result := s.propose(upgraded, nil)
+			require.NoError(t, s.servers[upgraded].Node.Barrier(s.within(time.Minute)))
+			return result == fmt.Sprint(s.states[upgraded].applied.Load())
+		}
+		require.True(t, proposeAndCompare())
+		require.NoError(t, s.servers[upgraded].Node.TransferLeadership(s.within(time.Minute), old))
+		require.False(t, proposeAndCompare())
 	})
 }
