@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"sync"
@@ -22,6 +23,25 @@ import (
 )
 
 var errDown = errors.New("connection refused")
+
+// An outage is a dependency behind a breaker, which is down at first.
+type outage struct {
+	guard *breaker.Breaker
+	end   time.Time
+}
+
+func newOutage(d time.Duration) outage {
+	return outage{must(breaker.New(breaker.Config{Consecutive: 1, OpenFor: 5 * time.Second})), time.Now().Add(d)}
+}
+
+func (o outage) call(ctx context.Context) error {
+	return breaker.Run(ctx, o.guard, func(context.Context) error {
+		if time.Now().Before(o.end) {
+			return errDown
+		}
+		return nil
+	})
+}
 
 // deploy runs a program on some nodes, and starts it again a second after each crash. The program
 // must end with the context of its node. stop ends the nodes for good.
@@ -59,6 +79,7 @@ type projection struct {
 	counts   counts
 	last     pubsub.Message
 	rebuilds int
+	pause    func() // if it is set, it runs once before the next transaction
 }
 
 // update resumes, and crashes after a number of messages.
@@ -69,14 +90,23 @@ func (p *projection) update(s *site, messages int) {
 		from, err = resumeAfter(context.Background(), s.log, p.last)
 	}
 	require.NoError(s.T(), err)
+	previous := p.last
 	for m, err := range s.log.Read(context.Background(), "events", from) {
 		require.NoError(s.T(), err)
 		if messages == 0 {
 			return
 		}
 		messages--
+		if pause := p.pause; pause != nil {
+			p.pause = nil
+			pause()
+		}
+		if p.last.Offset != previous.Offset || !p.last.Time.Equal(previous.Time) {
+			return // another process has written
+		}
 		p.counts[m.Key]++
 		p.last = pubsub.Message{Topic: m.Topic, Offset: m.Offset, Time: time.UnixMilli(m.Time.UnixMilli())}
+		previous = p.last
 	}
 }
 
@@ -90,6 +120,8 @@ func TestRecipeResumeKeepsAProjectionRight(t *testing.T) {
 		{"restart", all, 0},
 		{"retention", all, 0},
 		{"repair", all, 0},
+		{"second process", all, 0},
+		{"release without times", all, 1},
 		{"restored projection", all, 0},
 		{"restored topic", counts{"kept": 50, "new": 200}, 1},
 		{"restored topic", counts{"kept": 50, "new": 10}, 1},
@@ -104,16 +136,18 @@ func TestRecipeResumeKeepsAProjectionRight(t *testing.T) {
 				backup := projection{counts: maps.Clone(p.counts), last: p.last}
 				p.update(s, 1000)
 				faults := map[string]func(){
-					"restart":             func() { s.restart() },
-					"retention":           s.expireAll,
-					"repair":              func() { s.restart(s.damage, s.repair) },
-					"restored projection": func() { p = backup },
-					"restored topic":      restore,
-					"recreated topic":     func() { require.NoError(t, s.log.DeleteTopic(t.Context(), "events")) },
+					"restart":               func() { s.restart() },
+					"retention":             s.expireAll,
+					"repair":                func() { s.restart(s.damage, s.repair) },
+					"restored projection":   func() { p = backup },
+					"restored topic":        restore,
+					"second process":        func() { p.pause = func() { p.update(s, 20) } },
+					"release without times": func() { p.last.Time = time.Time{} },
+					"recreated topic":       func() { require.NoError(t, s.log.DeleteTopic(t.Context(), "events")) },
 				}
 				faults[test.fault]()
 				s.add("new", test.want["new"])
-				for range 10 {
+				for range 12 {
 					p.update(s, 30)
 				}
 				require.Equal(t, test.want, p.counts)
@@ -121,6 +155,34 @@ func TestRecipeResumeKeepsAProjectionRight(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A guardedReader reads through an outage.
+type guardedReader struct {
+	pubsub.Broker
+	outage
+}
+
+func (r guardedReader) Read(ctx context.Context, topic string, from pubsub.Position) iter.Seq2[pubsub.Message, error] {
+	if err := r.call(ctx); err != nil {
+		return func(yield func(pubsub.Message, error) bool) { yield(pubsub.Message{}, err) }
+	}
+	return r.Broker.Read(ctx, topic, from)
+}
+
+func TestRecipeResumeTakesNoOutageForARestore(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		s.add("kept", 5)
+		p := projection{counts: counts{}}
+		p.update(s, 3)
+		broker := guardedReader{s.log, newOutage(time.Second)}
+		for _, want := range []error{errDown, breaker.ErrOpen} {
+			_, err := resumeAfter(t.Context(), broker, p.last)
+			require.ErrorIs(t, err, want)
+		}
+		time.Sleep(time.Minute)
+		require.EqualValues(t, 4, must(resumeAfter(t.Context(), broker, p.last)))
+	})
 }
 
 // A warehouse runs the batch handler on two nodes.
@@ -208,6 +270,48 @@ func TestRecipeBatchesStoreEachRowOnce(t *testing.T) {
 	}
 }
 
+// The old release has larger batches, and needs ten seconds to get the answer to an insert.
+func TestRecipeBatchesInARollout(t *testing.T) {
+	for _, test := range []struct {
+		name        string
+		offsetAsKey bool          // in the old release
+		killAfter   time.Duration // for the old release
+		doubled     int
+	}{
+		{name: "same key", killAfter: time.Second},
+		{name: "new key after the messages are settled", offsetAsKey: true, killAfter: 15 * time.Second},
+		{name: "new key before that", offsetAsKey: true, killAfter: time.Second, doubled: 30},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			withSite(t, func(t *testing.T, s *site) {
+				w := &warehouse{site: s, table: clickTable{rows: map[string]string{}}}
+				old := &batcher{size: 15, maxWait: 50 * time.Millisecond}
+				old.insert = func(ctx context.Context, messages []pubsub.Message) error {
+					if test.offsetAsKey {
+						for i := range messages {
+							messages[i].Time = time.Unix(0, 0)
+						}
+					}
+					defer time.Sleep(10 * time.Second)
+					return w.table.insert(ctx, messages)
+				}
+				killOld := s.deploy(func(node *sim.Transport, broker pubsub.Broker) {
+					_ = broker.Consume(node.Context(), "clicks", old.group("warehouse"), old.handle)
+				}, "a")
+				w.click(time.Second)
+				stop := s.deploy(w.run, "b")
+				w.click(test.killAfter)
+				killOld()
+				time.Sleep(time.Minute)
+				stop()
+				s.requireSettled("clicks", "warehouse", 0)
+				want := slices.Concat(w.clicks, w.clicks[:test.doubled])
+				require.ElementsMatch(t, want, slices.Collect(maps.Values(w.table.rows)))
+			})
+		})
+	}
+}
+
 // Idle consumers are expensive to simulate, so they run only for five minutes before the endpoint
 // recovers, and then until the longest backoff has passed.
 func TestRecipeRetriesEndThreeDaysAfterTheDueTime(t *testing.T) {
@@ -268,4 +372,46 @@ func TestRecipeRetriesEndThreeDaysAfterTheDueTime(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRecipeRetriesEndAtAConsumerOfAnOlderRelease(t *testing.T) {
+	withSite(t, func(t *testing.T, s *site) {
+		must(s.log.Append(t.Context(), "hooks", "acme", nil))
+		var up atomic.Bool
+		var sent atomic.Int32
+		send := func(context.Context, pubsub.Message) error {
+			if !up.Load() {
+				return errDown
+			}
+			if sent.Add(1) == 1 {
+				s.Crash("new") // before the acknowledgement
+			}
+			return nil
+		}
+		oldRelease := func(node *sim.Transport, broker pubsub.Broker) {
+			_ = broker.Consume(node.Context(), "hooks", pubsub.Group{Name: "webhooks"}, send)
+		}
+		newRelease := func(node *sim.Transport, broker pubsub.Broker) { _ = deliverHooks(node.Context(), broker, send) }
+
+		stopOld := s.deploy(oldRelease, "old")
+		time.Sleep(2 * time.Second)
+		stopNew := s.deploy(newRelease, "new")
+		time.Sleep(2 * time.Second)
+		stopOld()
+		time.Sleep(2 * time.Minute)
+		stopNew()
+		require.Zero(t, must(s.log.Status(t.Context(), "hooks", "webhooks")).DeadLetters, "after a quick rollout")
+
+		stopOld = s.deploy(oldRelease, "old")
+		time.Sleep(4 * time.Minute)
+		stopOld()
+		s.requireSettled("hooks", "webhooks", 1)
+
+		up.Store(true)
+		defer s.deploy(newRelease, "new")()
+		must(s.log.RedeliverAll(t.Context(), "hooks", "webhooks"))
+		time.Sleep(30 * time.Second)
+		s.requireSettled("hooks", "webhooks", 0)
+		require.EqualValues(t, 2, sent.Load(), "the crash repeats the webhook")
+	})
 }
