@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/breaker"
 	"github.com/parley-go/parley/retry"
 )
 
@@ -66,5 +68,46 @@ func TestStoreOfTheExampleSurvivesLostAnswers(t *testing.T) {
 			wg.Go(func() { assert.Equal(t, "run 1", postToNewServer().Body.String()) })
 		}
 		wg.Wait()
+	})
+}
+
+// A guardedTable is the Store of the Example, with a breaker around Claim.
+type guardedTable struct {
+	table
+	guard *breaker.Breaker
+}
+
+func (g *guardedTable) Claim(ctx context.Context, key string, claim []byte, lease time.Duration) ([]byte, error) {
+	return breaker.Do(ctx, g.guard, func(ctx context.Context) ([]byte, error) { return g.table.Claim(ctx, key, claim, lease) })
+}
+
+func TestStoreOfTheExampleRepeatsOnlyWhatARestoreHasLost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		guard, err := breaker.New(breaker.Config{Consecutive: 1})
+		require.NoError(t, err)
+		store := &guardedTable{table{rows: map[string]row{}}, guard}
+		var runs atomic.Int64
+		count := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = fmt.Fprint(w, "run ", runs.Add(1)) })
+		post := func(key string, ttl time.Duration) *httptest.ResponseRecorder {
+			server, err := retry.Deduplicate(count, retry.DeduplicateConfig{Scope: userID, Store: store, TTL: ttl})
+			require.NoError(t, err)
+			request := httptest.NewRequest(http.MethodPost, "/", nil)
+			request.Header.Set(retry.KeyHeader, key)
+			response := httptest.NewRecorder()
+			server.ServeHTTP(response, request)
+			return response
+		}
+		require.Equal(t, "run 1", post("kept", time.Hour).Body.String())
+		backup := maps.Clone(store.rows)
+		require.Equal(t, "run 2", post("lost", time.Hour).Body.String())
+
+		require.Error(t, breaker.Run(t.Context(), guard, func(context.Context) error { return io.EOF }))
+		require.Equal(t, http.StatusServiceUnavailable, post("lost", time.Hour).Code)
+		time.Sleep(5 * time.Minute)
+		require.Equal(t, "run 2", post("lost", time.Minute).Body.String(), "on a release with a shorter TTL")
+
+		store.rows = backup
+		require.Equal(t, "run 1", post("kept", time.Hour).Body.String())
+		require.Equal(t, "run 3", post("lost", time.Hour).Body.String())
 	})
 }

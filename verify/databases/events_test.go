@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/breaker"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/verify/internal/pgtest"
 )
@@ -46,6 +47,9 @@ func TestConsumerBooksEachEventOnce(t *testing.T) {
 		"locks of other relays":       testLocksOfOtherRelays,
 		"bad events":                  testBadEvents,
 		"old IDs":                     testOldIDs,
+		"open breaker":                testOpenBreaker,
+		"rollout from offsets":        testRolloutFromOffsets,
+		"rollout from numbers":        testRolloutFromNumbers,
 	})
 }
 
@@ -187,4 +191,52 @@ func testOldIDs(t *testing.T, f fixture) {
 	pgtest.Exec(t, f.url, `INSERT INTO handled VALUES ('old', now() - interval '91 days'), ('recent', now() - interval '89 days')`)
 	require.NoError(t, f.forgetOldIDs(t.Context()))
 	require.Equal(t, []string{"recent"}, pgtest.Value[[]string](t, f.url, `SELECT array_agg(id) FROM handled`))
+}
+
+func testOpenBreaker(t *testing.T, f fixture) {
+	p := newPipeline(t, f, f)
+	p.pay(t, 1, 3)
+	guard, err := breaker.New(breaker.Config{Consecutive: 1, OpenFor: time.Hour})
+	require.NoError(t, err)
+	require.Error(t, breaker.Run(t.Context(), guard, func(context.Context) error { return io.EOF }))
+	rejecting := database{f.Pool, guard}
+	_, err = rejecting.relayBatch(t.Context(), p.log) // does not pass the guard
+	require.NoError(t, err)
+	require.Equal(t, 3, countMessages(t, p.log))
+	for m, err := range p.log.Read(t.Context(), topic, pubsub.Oldest) {
+		require.NoError(t, err)
+		require.ErrorIs(t, rejecting.book(t.Context(), m), breaker.ErrOpen)
+	}
+	p.deliver(t)
+	p.requireExactLedger(t)
+}
+
+// The old consumer settles one message, and stops before it has acknowledged the second.
+func testRolloutFromOffsets(t *testing.T, f fixture) {
+	p := newPipeline(t, f, f)
+	p.book = database.bookByOffset
+	settled := p.pay(t, 1, 1)
+	p.deliver(t)
+	unsettled := p.pay(t, 2, 2)
+	_, err := f.relayBatch(t.Context(), p.log)
+	require.NoError(t, err)
+	for m, err := range p.log.Read(t.Context(), topic, pubsub.Offset(2)) {
+		require.NoError(t, err)
+		require.NoError(t, f.bookByOffset(t.Context(), m))
+	}
+	p.book = database.book
+	p.deliver(t)
+	require.Equal(t, 1, p.bookings(t, settled))
+	require.Equal(t, 2, p.bookings(t, unsettled))
+}
+
+// The old relay stops before it has deleted the first of two rows.
+func testRolloutFromNumbers(t *testing.T, f fixture) {
+	p := newPipeline(t, f, f)
+	ids := p.pay(t, 1, 2)
+	_, err := f.relayByNumber(t.Context(), faultyBroker{p.log, func() error { return io.EOF }})
+	require.ErrorIs(t, err, io.EOF)
+	p.deliver(t)
+	require.Equal(t, 2, p.bookings(t, ids[:1]))
+	require.Equal(t, 1, p.bookings(t, ids[1:]))
 }

@@ -23,6 +23,7 @@ func TestRowsRefuseAnEarlierHolder(t *testing.T) {
 		"other rows":     testOtherRows,
 		"move from etcd": testMoveFromEtcd,
 		"two restores":   testTwoRestores,
+		"restored row":   testRestoredRow,
 	})
 }
 
@@ -133,4 +134,13 @@ func testTwoRestores(t *testing.T, f fixture) {
 	earlier, later, _ = takeOver(t, bytes.NewReader(backup))
 	require.ErrorIs(t, f.writeOrder(t.Context(), earlier, "42", "without a base"), errFenced)
 	requireFencing(t, f, withBase(earlier), withBase(later))
+}
+
+// The fence goes back with its row.
+func testRestoredRow(t *testing.T, f fixture) {
+	pgtest.Exec(t, f.url, `INSERT INTO orders VALUES ('42', 'new'); CREATE TABLE backup AS TABLE orders`)
+	earlier, later, _ := takeOver(t, nil)
+	requireFencing(t, f, earlier, later)
+	pgtest.Exec(t, f.url, `DELETE FROM orders; INSERT INTO orders TABLE backup`)
+	requireFencing(t, f, earlier, later) // begins with a successful write of the earlier holder
 }
