@@ -27,6 +27,7 @@ type writeBackSite struct {
 	nodes     map[string]writeBack
 	caches    map[string]*cache.Cache
 	disks     map[string]*quorum.Memory
+	machines  map[string]*sim.Transport
 	closers   []io.Closer // of the nodes
 	step      int
 	steps     map[int]func() // what happens at each step of the next Set
@@ -72,7 +73,7 @@ func runWriteBack(t *testing.T, test func(t *testing.T, s *writeBackSite)) {
 		s := &writeBackSite{World: w, source: newFlakySource(), nodes: map[string]writeBack{}, caches: map[string]*cache.Cache{}}
 		s.startQueue(w.Join("queue"))
 		defer func() { s.stopQueue() }()
-		s.disks = map[string]*quorum.Memory{"a": quorum.NewMemory(), "b": quorum.NewMemory(), "c": quorum.NewMemory()}
+		s.emptyDisks()
 		s.startNodes(quorum.Config{})
 		defer s.stopNodes()
 		check(s.db.write(w.T().Context(), "42", []byte("old")))
@@ -95,8 +96,10 @@ func (s *writeBackSite) nextStep() {
 func (s *writeBackSite) startNodes(config quorum.Config) {
 	members := []string{"a", "b", "c"}
 	config.Ring = must(ring.New(ring.Config{VirtualNodes: 4}, ring.Node{Name: "a"}, ring.Node{Name: "b"}, ring.Node{Name: "c"}))
+	s.machines = map[string]*sim.Transport{}
 	for _, name := range members {
 		machine := s.Join(name)
+		s.machines[name] = machine
 		config.Transport, config.Storage = machine, watchedDisk{s.disks[name], s}
 		recent := must(quorum.Start(config))
 		queue := must(pubsub.Connect(machine, "queue"))
@@ -118,6 +121,19 @@ func (s *writeBackSite) stopNodes() {
 		_ = c.Close() // can fail on a crashed node
 	}
 	s.closers = nil
+}
+
+func (s *writeBackSite) emptyDisks() {
+	s.disks = map[string]*quorum.Memory{"a": quorum.NewMemory(), "b": quorum.NewMemory(), "c": quorum.NewMemory()}
+}
+
+// writeThroughOn replaces the cache of a node with that of a release without write-back.
+func (s *writeBackSite) writeThroughOn(name string) {
+	check(s.caches[name].Close())
+	config := cache.Config{Load: s.db.read, Save: s.write, Transport: s.machines[name], Members: []string{"a", "b", "c"}}
+	s.caches[name] = must(cache.Start(config))
+	s.closers = append(s.closers, s.caches[name])
+	time.Sleep(3 * time.Second)
 }
 
 func (s *writeBackSite) copyDisks() map[string]*quorum.Memory {
@@ -238,6 +254,41 @@ func TestWriteBackIsRepairedAfterARestoredDatabaseAndALostQueue(t *testing.T) {
 	})
 }
 
+func TestWriteBackKeepsItsRowsWhenItsStoreIsLost(t *testing.T) {
+	runWriteBack(t, func(t *testing.T, s *writeBackSite) {
+		require.NoError(t, s.set("b", "new"))
+		time.Sleep(time.Second) // the delayed message still waits
+		s.stopNodes()
+		s.emptyDisks()
+		s.startNodes(quorum.Config{})
+		require.NoError(t, s.nodes["a"].queueAll(t.Context()))
+		s.requireSettled("new")
+
+		require.NoError(t, s.set("b", "later"))
+		time.Sleep(time.Second)
+		require.Equal(t, "later", s.stored())
+	})
+}
+
+func TestWriteBackIsRemovedAndAddedAgainWithoutALoss(t *testing.T) {
+	runWriteBack(t, func(t *testing.T, s *writeBackSite) {
+		require.NoError(t, s.set("b", "written back"))
+		require.NoError(t, s.nodes["a"].queueAll(t.Context()))
+		s.requireSettled("written back")
+		for _, name := range []string{"a", "b", "c"} {
+			s.writeThroughOn(name)
+			s.requireShown("written back")
+		}
+		require.NoError(t, s.set("b", "written through"))
+
+		s.stopNodes()
+		s.emptyDisks()
+		s.startNodes(quorum.Config{})
+		require.NoError(t, s.nodes["a"].queueAll(t.Context()))
+		s.requireSettled("written through")
+	})
+}
+
 // The remaining tests show the limits that the Example states.
 
 // requireBehindUntilRepair waits until the delayed messages are due and the cached values have expired.
@@ -303,5 +354,16 @@ func TestWriteBackOverwritesAReleaseThatWritesThrough(t *testing.T) {
 		time.Sleep(time.Second)
 		writeThrough("lost")
 		s.requireSettled("new")
+	})
+}
+
+// It is not enough that the older release has stopped writing, because its nodes still load for the others.
+func TestWriteBackIsHiddenByAnOwnerThatWritesThrough(t *testing.T) {
+	runWriteBack(t, func(t *testing.T, s *writeBackSite) {
+		s.writeThroughOn("a")
+		s.writeThroughOn("c")
+		s.source.down.Store(true)
+		require.NoError(t, s.set("b", "new"))
+		require.Equal(t, "old", string(must(s.caches["b"].Get(t.Context(), "42")).Value))
 	})
 }
