@@ -121,7 +121,8 @@ func TestRecipeResumeKeepsAProjectionRight(t *testing.T) {
 		{"retention", all, 0},
 		{"repair", all, 0},
 		{"second process", all, 0},
-		{"release without times", all, 1},
+		{"release without times", all, 0},
+		{"time saved as 0", all, 0},
 		{"restored projection", all, 0},
 		{"restored topic", counts{"kept": 50, "new": 200}, 1},
 		{"restored topic", counts{"kept": 50, "new": 10}, 1},
@@ -143,6 +144,7 @@ func TestRecipeResumeKeepsAProjectionRight(t *testing.T) {
 					"restored topic":        restore,
 					"second process":        func() { p.pause = func() { p.update(s, 20) } },
 					"release without times": func() { p.last.Time = time.Time{} },
+					"time saved as 0":       func() { p.last.Time = time.UnixMilli(0) },
 					"recreated topic":       func() { require.NoError(t, s.log.DeleteTopic(t.Context(), "events")) },
 				}
 				faults[test.fault]()
