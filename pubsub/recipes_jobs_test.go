@@ -212,7 +212,7 @@ func (j *jobTable) enqueue(key, text string, headers ...pubsub.Header) {
 func (j *jobTable) schedule(key, text string) (id string) {
 	id = rand.Text()
 	j.store(key, id)
-	j.enqueue(key, text, pubsub.ID(id))
+	j.enqueue(key, text, pubsub.Header{Name: "job", Value: id})
 	return id
 }
 
@@ -220,7 +220,7 @@ func (j *jobTable) schedule(key, text string) (id string) {
 func (j *jobTable) runUnlessCancelled(m pubsub.Message) (ran bool) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if id := m.Headers["parley.id"]; id != "" {
+	if id := m.Headers["job"]; id != "" {
 		if j.current[m.Key] != id {
 			return false
 		}
@@ -274,6 +274,9 @@ func TestRecipeCancellableJobsBehindAnOpenBreaker(t *testing.T) {
 			j.schedule("bob", "cancelled")
 			j.store("bob", "")
 		}, []string{"old", "new"}},
+		{"an older producer with an outbox", func(j *jobTable) {
+			j.enqueue("ada", "old", pubsub.ID(rand.Text()))
+		}, []string{"old"}},
 		{"a crash before Append loses the job", func(j *jobTable) {
 			j.schedule("ada", "replaced")
 			j.store("ada", rand.Text())
