@@ -127,7 +127,7 @@ func (s *writeBackSite) emptyDisks() {
 	s.disks = map[string]*quorum.Memory{"a": quorum.NewMemory(), "b": quorum.NewMemory(), "c": quorum.NewMemory()}
 }
 
-// writeThroughOn replaces the cache of a node with that of a release without write-back.
+// writeThroughOn replaces the cache of a node with that of a release without write-back. Its store keeps running.
 func (s *writeBackSite) writeThroughOn(name string) {
 	check(s.caches[name].Close())
 	config := cache.Config{Load: s.db.read, Save: s.write, Transport: s.machines[name], Members: []string{"a", "b", "c"}}
@@ -365,5 +365,18 @@ func TestWriteBackIsHiddenByAnOwnerThatWritesThrough(t *testing.T) {
 		s.source.down.Store(true)
 		require.NoError(t, s.set("b", "new"))
 		require.Equal(t, "old", string(must(s.caches["b"].Get(t.Context(), "42")).Value))
+	})
+}
+
+func TestWriteBackCannotLoadIfOneRolloutAlsoRemovesItsStore(t *testing.T) {
+	runWriteBack(t, func(t *testing.T, s *writeBackSite) {
+		s.writeThroughOn("a")
+		s.writeThroughOn("b")
+		require.Equal(t, "old", string(must(s.nodes["c"].load(t.Context(), "42"))))
+
+		require.NoError(t, s.nodes["a"].recent.Close())
+		require.NoError(t, s.nodes["b"].recent.Close())
+		_, err := s.nodes["c"].load(t.Context(), "42")
+		require.ErrorIs(t, err, quorum.ErrQuorum)
 	})
 }
