@@ -417,3 +417,31 @@ func TestRecipeRetriesEndAtAConsumerOfAnOlderRelease(t *testing.T) {
 		require.EqualValues(t, 2, sent.Load(), "the crash repeats the webhook")
 	})
 }
+
+// After a change of IDs, docs/databases.md starts a replay at a time, because offsets can repeat.
+func TestRecipeReplayAfterAChangeOfIDsGetsOnlyTheLaterEvents(t *testing.T) {
+	for _, restored := range []bool{false, true} {
+		t.Run(fmt.Sprint("restored topic: ", restored), func(t *testing.T) {
+			withSite(t, func(t *testing.T, s *site) {
+				restore := s.prepareLoss()
+				time.Sleep(time.Second)
+				group := pubsub.Group{Name: "replay", Start: pubsub.Since(time.Now())}
+				time.Sleep(time.Second)
+				if restored {
+					restore()
+				}
+				s.add("new", 120)
+
+				ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+				defer cancel()
+				replayed := counts{}
+				err := s.log.Consume(ctx, "events", group, func(_ context.Context, m pubsub.Message) error {
+					replayed[m.Key]++
+					return nil
+				})
+				require.ErrorIs(t, err, context.DeadlineExceeded)
+				require.Equal(t, counts{"new": 120}, replayed)
+			})
+		})
+	}
+}
