@@ -6,8 +6,7 @@
 // random key. The servers have all keys before a run. A key has 21 bytes, and a value 100 random letters.
 //
 // In Put and Get, a run lasts one second with one client, and two seconds with 64 clients. With a
-// million keys, the benchmark first reads the files of each column once, so that they are in the page
-// cache. The clients then read for ten seconds while the servers fill their own caches. A run
+// million keys, the clients first read for ten seconds while the servers fill their caches, and a run
 // with 64 clients lasts 10 seconds in Put and 4 seconds in Get. The servers of the other column are
 // idle during a run. The processor time includes what servers do after a run until they are idle.
 //
@@ -67,12 +66,13 @@ func BenchmarkPut(b *testing.B) {
 }
 
 // BenchmarkGet reads keys. With a million keys, the servers have the files that Put has left.
+// The files of each column are first read once, so that they are in the page cache.
 func BenchmarkGet(b *testing.B) {
 	forEachSize(b, func(clusters []*cluster) {
 		for _, clients := range []int{1, 64} {
 			row := fmt.Sprintf("keys=%d/clients=%d", clusters[0].keys, clients)
 			alternate(clusters, row, func(b *testing.B, c *cluster) {
-				c.withFullCaches().Run(b, clients, c.runTime(clients, 4*time.Second), c.get).Report(b)
+				c.withCachedFiles().Run(b, clients, c.runTime(clients, 4*time.Second), c.get).Report(b)
 			})
 		}
 	})
