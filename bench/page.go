@@ -27,12 +27,13 @@ A program writes these pages, and [performance](../docs/performance.md) explains
 	BENCH_AGED_GROUPS=1 go -C bench run . -o README.md -count 1 -bench AgedGroups raft    # only on request
 	go -C bench run . -o README.md -count 5 slow-disk    # only on request, with strace
 
-The program saves each section as soon as it is measured. The flag -count sets the number of runs, and -bench selects tables. With both -bench and -o, a section keeps its other tables. A run of a whole section keeps the tables Aged and AgedGroups. The machine is a virtual one that shares its processors, so a lead can change by half or more between two runs. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations and median latencies.
+The program saves each section as soon as it is measured. The flag -count sets the number of runs, and -bench selects tables. With both -bench and -o, a section keeps its other tables. A run of a whole section keeps the tables Aged and AgedGroups. The machine is a virtual one that shares its processors, so a lead can change by half or more between two single runs. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations and median latencies.
 `
 
 const legend = `## How to read the tables
 
 - The values are medians, and the best one of a row is **bold**. The lead can differ from the ratio of two medians.
+- Compare values only within a table, because tables can come from different machines.
 - The time beside a rate is the processor time for one operation, of clients and servers together.
 - A column in *italics* has a weaker guarantee, and its title says what it leaves out. It counts neither for the lead nor for the best value.
 - A lead above 100 is left out, because the libraries then do different work.
