@@ -33,7 +33,7 @@ The program saves each section as soon as it is measured. The flag -count sets t
 const legend = `## How to read the tables
 
 - The values are medians, and the best one of a row is **bold**. The lead can differ from the ratio of two medians.
-- Compare values only within a table, because tables can come from different machines.
+- Compare values only within a row, because tables and rows can come from different machines.
 - The time beside a rate is the processor time for one operation, of clients and servers together.
 - A column in *italics* has a weaker guarantee, and its title says what it leaves out. It counts neither for the lead nor for the best value.
 - A lead above 100 is left out, because the libraries then do different work.

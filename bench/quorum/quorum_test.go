@@ -13,7 +13,7 @@
 // These variables of the environment change what is measured:
 //
 //	BENCH_QUORUM_KEYS=10000000  sets the numbers of keys, by default 10000,1000000
-//	BENCH_QUORUM_DIR=/some/dir  keeps the filled servers for later runs, whose disk bytes can be too high
+//	BENCH_QUORUM_DIR=/some/dir  keeps the filled servers for later runs, which can overstate the bytes written
 //	BENCH_QUORUM_ALL=1          adds kv with -engine bolt, and the tables Memory, Scan and ReplaceDisk
 package quorum
 
