@@ -115,6 +115,12 @@ func (r *replicaSet) lacksSeed(name string) bool {
 
 func (r *replicaSet) isSeed(name string) bool { return slices.Contains(r.config.Seeds, name) }
 
+// isUndiscoveredSeed reports whether a pod is the only seed, and no other member has found it yet. That has
+// no time limit, because each attempt may go to its old address. Nobody notices the crash of such a pod.
+func (r *replicaSet) isUndiscoveredSeed(name string) bool {
+	return len(r.config.Seeds) == 1 && r.isSeed(name) && r.pods[name].Status().Size == 1
+}
+
 // end ends a member.
 func (r *replicaSet) end(name string, how ending) {
 	r.members = slices.DeleteFunc(r.members, func(member string) bool { return member == name })
@@ -125,7 +131,7 @@ func (r *replicaSet) end(name string, how ending) {
 	}
 	if how == crashes {
 		r.failed = append(r.failed, name)
-		if len(r.members) == 1 {
+		if len(r.members) == 1 && !r.isUndiscoveredSeed(name) {
 			r.lostLast = name
 			r.lostLastAt = time.Now()
 		}
