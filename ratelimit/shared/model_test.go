@@ -278,6 +278,10 @@ func TestModelKeepsTheLimit(t *testing.T) {
 		for range 6_000 {
 			m.step()
 		}
-		require.Greater(t, m.total, int64(100), "the test is useless if few tokens are used")
+		const fewTokens = 100
+		for extra := 0; m.total <= fewTokens && extra < 12_000; extra++ { // faults, such as an empty ring, can fill much of a run
+			m.step()
+		}
+		require.Greater(t, m.total, int64(fewTokens), "the test is useless if few tokens are used")
 	})
 }

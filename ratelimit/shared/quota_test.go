@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -84,13 +85,19 @@ func TestOnlyAllowedCallsSpendAQuota(t *testing.T) {
 			largest := 1 + random.IntN(20)
 			spent := make([]int, 40)
 			var calls sync.WaitGroup
+			var denied, gaveUpAfterDenial atomic.Bool
 			for i := range spent {
 				l, n := f.limiters[random.IntN(size)], 1+random.IntN(largest)
 				ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond<<random.IntN(8))
 				calls.Go(func() {
 					defer cancel()
-					if d, _ := l.Take(ctx, "k", n); d.Allowed {
+					switch d, err := l.Take(ctx, "k", n); {
+					case d.Allowed:
 						spent[i] = n
+					case err == nil:
+						denied.Store(true)
+					case denied.Load():
+						gaveUpAfterDenial.Store(true)
 					}
 				})
 				time.Sleep(100 * time.Microsecond << random.IntN(14))
@@ -102,7 +109,13 @@ func TestOnlyAllowedCallsSpendAQuota(t *testing.T) {
 			}
 			require.GreaterOrEqual(t, rest, 0)
 			// The tokens come back within a lease, and a denial from just before that lasts for another one.
-			require.True(t, f.takeWithin(2250*time.Millisecond, size-1, rest), "%d tokens are left", rest)
+			allowed := f.takeWithin(2250*time.Millisecond, size-1, rest)
+			if !allowed && gaveUpAfterDenial.Load() {
+				// As SAFETY.md says, such a denial can last until the node removes the idle key.
+				time.Sleep(1500 * time.Millisecond)
+				allowed = f.take(size-1, rest).Allowed
+			}
+			require.True(t, allowed, "%d tokens are left", rest)
 			require.False(t, f.takeWithin(2*time.Second, 0, 1))
 		})
 	})
