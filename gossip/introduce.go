@@ -1,18 +1,11 @@
 package gossip
 
-import (
-	"time"
+import "time"
 
-	"github.com/parley-go/parley/internal/introduce"
-)
-
-func init() {
-	introduce.Node = func(cluster introduce.Cluster, name, address string) {
-		if c, ok := cluster.(*Cluster); ok {
-			c.config.Addresses.addIntroduced(name, address)
-			c.useCore(func(now time.Duration) { c.core.pingIntroduced(now, name) })
-		}
-	}
+// introduce is an introduce.Func.
+func (c *Cluster) introduce(name, address string) {
+	c.config.Addresses.addIntroduced(name, address)
+	c.useCore(func(now time.Duration) { c.core.pingIntroduced(now, name) })
 }
 
 // pingIntroduced pings a node that is no member. The seeds and the rounds of discovery stay as they are.

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/gossip"
-	"github.com/parley-go/parley/internal/introduce"
 	"github.com/parley-go/parley/internal/wait"
 )
 
@@ -24,7 +23,7 @@ const (
 	maxJoinWait = time.Minute
 	// searchInterval is the time between the attempts of both waits.
 	searchInterval = 3 * time.Second
-	// spreadTime is the time that the values of all members get after that answer.
+	// spreadTime is the time that the values of all members get after the waits.
 	spreadTime = time.Second
 )
 
@@ -34,13 +33,35 @@ type runningSeeds map[string]string
 // search ends the search when this node knows the cluster and all seeds that answer, or when no other
 // node answers.
 func (g *newGroupGuard) search(ctx context.Context) {
-	g.awaitMembers(ctx, g.findSeeds(ctx))
+	stop := g.recordKnownNodes(ctx)
+	missing := g.findSeeds(ctx)
+	known := stop()
+	maps.DeleteFunc(missing, func(name, _ string) bool { return known[name] })
+	g.awaitMembers(ctx, missing)
 	if g.cluster.Status().Members > 1 {
 		_ = wait.Sleep(ctx, spreadTime) // ctx is checked below
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.searching = ctx.Err() != nil
+}
+
+// recordKnownNodes collects the nodes of which gossip shows whether they have data. The search must not wait
+// for such a node if it leaves again.
+func (g *newGroupGuard) recordKnownNodes(ctx context.Context) (stop func() map[string]bool) {
+	ctx, cancel := context.WithCancel(ctx)
+	known := map[string]bool{}
+	var reader sync.WaitGroup
+	reader.Go(func() {
+		for event := range g.cluster.Events(ctx) {
+			known[event.Member.Name] = event.Member.Value(valuePrefix+g.group) != isOpening
+		}
+	})
+	return func() map[string]bool {
+		cancel()
+		reader.Wait()
+		return known
+	}
 }
 
 // findSeeds asks the seeds until this node has joined gossip, but for at most maxSearch.
@@ -50,7 +71,7 @@ func (g *newGroupGuard) findSeeds(ctx context.Context) runningSeeds {
 	ticker := time.NewTicker(searchInterval)
 	defer ticker.Stop()
 	running := runningSeeds{}
-	lookedUp := g.askSeeds(ctx, running)
+	lookedUp := g.askSeeds(ctx, running, leaveToDiscovery)
 
 	alone, endAlone := context.WithCancel(ctx)
 	var repeats sync.WaitGroup
@@ -58,7 +79,7 @@ func (g *newGroupGuard) findSeeds(ctx context.Context) runningSeeds {
 		for alone.Err() == nil {
 			select {
 			case <-ticker.C:
-				g.askSeeds(alone, running)
+				g.askSeeds(alone, running, g.introduce)
 			case <-alone.Done():
 			}
 		}
@@ -68,27 +89,32 @@ func (g *newGroupGuard) findSeeds(ctx context.Context) runningSeeds {
 	repeats.Wait()
 
 	if !lookedUp { // the join may have prevented or cut short all later attempts
-		g.askSeeds(ctx, running)
+		g.askSeeds(ctx, running, g.introduce)
 	}
 	return running
 }
 
-// askSeeds adds the seeds that answer to running. It reports whether it has got their addresses.
-func (g *newGroupGuard) askSeeds(ctx context.Context, running runningSeeds) (lookedUp bool) {
+// leaveToDiscovery is for the first answers, because discovery usually finds the same nodes at that time.
+func leaveToDiscovery(_, _ string) {}
+
+// askSeeds adds the seeds that answer to running, and calls found at each answer. It reports whether the
+// lookup of any seed has succeeded.
+func (g *newGroupGuard) askSeeds(ctx context.Context, running runningSeeds, found func(name, address string)) (lookedUp bool) {
 	addresses, err := gossip.DNS(g.seeds...)(ctx) // gossip reports a failed lookup
 	names := make([]string, len(addresses))
 	var calls sync.WaitGroup
 	for i, address := range addresses {
 		calls.Go(func() {
 			name, err := g.transport.Identify(ctx, address)
-			if err == nil {
+			if err == nil && name != g.node {
 				names[i] = name
+				found(name, address)
 			}
 		})
 	}
 	calls.Wait()
 	for i, name := range names {
-		if name != "" && name != g.node {
+		if name != "" {
 			running[name] = addresses[i]
 		}
 	}
@@ -103,7 +129,7 @@ func (g *newGroupGuard) awaitMembers(ctx context.Context, missing runningSeeds) 
 			return
 		}
 		for _, name := range slices.Sorted(maps.Keys(missing)) {
-			introduce.Node(g.cluster, name, missing[name])
+			g.introduce(name, missing[name])
 		}
 	}
 }
