@@ -60,6 +60,24 @@ func TestLeftoverBackupStartsNoGroupBesideNewerData(t *testing.T) {
 	}
 }
 
+func TestLeftoverBackupWaitsForASeedThatRestartsDuringTheSearch(t *testing.T) {
+	simulate(t, 1, abc[:1], []string{"d"}, func(t *testing.T, s *site) {
+		s.backup = s.backUp(s.servers["a"].Node)
+		require.Equal(t, "2", s.count(s.servers["d"].Node, time.Minute))
+		s.SetDNS("nodes", append(s.addUnusedMachines(1, true), "a", "d")...)
+		s.crash("a")
+		s.Wipe("a")
+		s.start("a") // the silent seed holds up its search
+		s.backup = nil
+		time.Sleep(1500 * time.Millisecond)
+		require.NoError(t, s.servers["d"].Close())
+		time.Sleep(8 * time.Second)
+		s.start("d")
+		time.Sleep(10 * time.Second)
+		require.Regexp(t, `\["d"\] have data.*without the backup`, s.servers["a"].Node.Status().NoLeaderReason)
+	})
+}
+
 func TestRestoredNodesMayStartLate(t *testing.T) {
 	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		simulate(t, seed, abcde, nil, func(t *testing.T, s *site) {

@@ -33,10 +33,10 @@ type runningSeeds map[string]string
 // search ends the search when this node knows the cluster and all seeds that answer, or when no other
 // node answers.
 func (g *newGroupGuard) search(ctx context.Context) {
-	stop := g.recordKnownNodes(ctx)
+	stop := g.recordEmptyNodes(ctx)
 	missing := g.findSeeds(ctx)
-	known := stop()
-	maps.DeleteFunc(missing, func(name, _ string) bool { return known[name] })
+	empty := stop()
+	maps.DeleteFunc(missing, func(name, _ string) bool { return empty[name] })
 	g.awaitMembers(ctx, missing)
 	if g.cluster.Status().Members > 1 {
 		_ = wait.Sleep(ctx, spreadTime) // ctx is checked below
@@ -46,21 +46,21 @@ func (g *newGroupGuard) search(ctx context.Context) {
 	g.searching = ctx.Err() != nil
 }
 
-// recordKnownNodes collects the nodes of which gossip shows whether they have data. The search must not wait
-// for such a node if it leaves again.
-func (g *newGroupGuard) recordKnownNodes(ctx context.Context) (stop func() map[string]bool) {
+// recordEmptyNodes collects the nodes that gossip shows without data. The search need not wait for such a node
+// if it leaves again. It does wait for one with data, because guardRestore asks only members.
+func (g *newGroupGuard) recordEmptyNodes(ctx context.Context) (stop func() map[string]bool) {
 	ctx, cancel := context.WithCancel(ctx)
-	known := map[string]bool{}
+	empty := map[string]bool{}
 	var reader sync.WaitGroup
 	reader.Go(func() {
 		for event := range g.cluster.Events(ctx) {
-			known[event.Member.Name] = event.Member.Value(valuePrefix+g.group) != isOpening
+			empty[event.Member.Name] = event.Member.Value(valuePrefix+g.group) == ""
 		}
 	})
 	return func() map[string]bool {
 		cancel()
 		reader.Wait()
-		return known
+		return empty
 	}
 }
 
