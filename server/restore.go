@@ -32,22 +32,36 @@ func (g *newGroupGuard) guardRestore(ctx context.Context) {
 		g.search(ctx)
 	}
 	newer := map[string]time.Time{} // when each node last had more than a backup
+	doubtful := g.nodesWithData()   // some may have stopped during the search
+	searched := time.Now()
 	for g.ask(ctx, g.node, g.group) == raftguard.OnlyBackup {
 		announced, empty := g.runningNodes()
 		found := g.ask.survey(ctx, announced, g.group)
+		cleared := slices.Concat(empty, found[raftguard.OnlyBackup])
 		maps.DeleteFunc(newer, func(name string, seen time.Time) bool {
-			return time.Since(seen) >= restartTime || slices.Contains(empty, name) || slices.Contains(found[raftguard.OnlyBackup], name)
+			return time.Since(seen) >= restartTime || slices.Contains(cleared, name)
 		})
 		for _, name := range found[raftguard.Committed] {
 			newer[name] = time.Now()
 		}
 		// A node without data has not loaded yet what it announces.
 		unclear := slices.Concat(found[raftguard.Unknown], found[raftguard.NoLog], found[raftguard.EmptyLog])
+		doubtful = slices.DeleteFunc(doubtful, func(name string) bool { return slices.Contains(cleared, name) })
+		if len(unclear) == 0 && time.Since(searched) < restartTime {
+			unclear = doubtful
+		}
 		g.setRestoreObstacle(describeRestoreObstacle(slices.Sorted(maps.Keys(newer)), unclear))
 		if !wait.Slept(ctx, dataPoll) {
 			return
 		}
 	}
+}
+
+// nodesWithData returns the nodes that gossip has last shown with data, even if they are gone.
+func (g *newGroupGuard) nodesWithData() []string {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(g.others)), func(name string) bool { return g.others[name] != hasData })
 }
 
 // runningNodes returns the other members of the cluster: those that may have data, and those that have none.

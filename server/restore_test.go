@@ -61,21 +61,31 @@ func TestLeftoverBackupStartsNoGroupBesideNewerData(t *testing.T) {
 }
 
 func TestLeftoverBackupWaitsForASeedThatRestartsDuringTheSearch(t *testing.T) {
-	simulate(t, 1, abc[:1], []string{"d"}, func(t *testing.T, s *site) {
-		s.backup = s.backUp(s.servers["a"].Node)
-		require.Equal(t, "2", s.count(s.servers["d"].Node, time.Minute))
-		s.SetDNS("nodes", append(s.addUnusedMachines(1, true), "a", "d")...)
-		s.crash("a")
-		s.Wipe("a")
-		s.start("a") // the silent seed holds up its search
-		s.backup = nil
-		time.Sleep(1500 * time.Millisecond)
-		require.NoError(t, s.servers["d"].Close())
-		time.Sleep(8 * time.Second)
-		s.start("d")
-		time.Sleep(10 * time.Second)
-		require.Regexp(t, `\["d"\] have data.*without the backup`, s.servers["a"].Node.Status().NoLeaderReason)
-	})
+	for name, test := range map[string]struct {
+		silent     int // seeds, which hold up the search
+		stopsAfter time.Duration
+	}{
+		"quick search": {0, 500 * time.Millisecond},
+		"slow search":  {1, 1500 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 1, abc[:1], []string{"d"}, func(t *testing.T, s *site) {
+				s.backup = s.backUp(s.servers["a"].Node)
+				require.Equal(t, "2", s.count(s.servers["d"].Node, time.Minute))
+				s.SetDNS("nodes", append(s.addUnusedMachines(test.silent, true), "a", "d")...)
+				s.crash("a")
+				s.Wipe("a")
+				s.start("a")
+				s.backup = nil
+				time.Sleep(test.stopsAfter)
+				require.NoError(t, s.servers["d"].Close())
+				time.Sleep(8 * time.Second)
+				s.start("d")
+				time.Sleep(10 * time.Second)
+				require.Regexp(t, `\["d"\] have data.*without the backup`, s.servers["a"].Node.Status().NoLeaderReason)
+			})
+		})
+	}
 }
 
 func TestRestoredNodesMayStartLate(t *testing.T) {
