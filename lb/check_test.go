@@ -252,6 +252,7 @@ func TestHTTPCheck(t *testing.T) {
 		_, _ = w.Write(make([]byte, 1<<20)) // more than the check reads
 	}))
 	defer s.Close()
+	defer s.CloseClientConnections() // under Wine, a write can keep waiting after the client has closed
 	check := lb.HTTPCheck("/healthz")
 	for status, healthy := range map[int]bool{200: true, 204: true, 302: true, 399: true, 400: false, 404: false, 500: false, 503: false} {
 		code = status
