@@ -47,7 +47,7 @@ func (g *newGroupGuard) search(ctx context.Context) {
 }
 
 // recordEmptyNodes collects the nodes that gossip shows without data. The search need not wait for such a node
-// if it leaves again. It does wait for one with data, because guardRestore asks only members.
+// if it leaves again. It does wait for one with data, which may only be restarting.
 func (g *newGroupGuard) recordEmptyNodes(ctx context.Context) (stop func() map[string]bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	empty := map[string]bool{}
