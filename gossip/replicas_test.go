@@ -116,7 +116,7 @@ func (r *replicaSet) lacksSeed(name string) bool {
 func (r *replicaSet) isSeed(name string) bool { return slices.Contains(r.config.Seeds, name) }
 
 // isUndiscoveredSeed reports whether a pod is the only seed, and no other member has found it yet. That has
-// no time limit, because each attempt may go to its old address. Nobody notices the crash of such a pod.
+// no time limit, because the members may keep pinging its old address. They do not notice its crash.
 func (r *replicaSet) isUndiscoveredSeed(name string) bool {
 	return len(r.config.Seeds) == 1 && r.isSeed(name) && r.pods[name].Status().Size == 1
 }
