@@ -88,6 +88,21 @@ func TestLeftoverBackupWaitsForASeedThatRestartsDuringTheSearch(t *testing.T) {
 	}
 }
 
+func TestRestoreGoesOnWithoutASeedThatStopsDuringTheSearch(t *testing.T) {
+	simulate(t, 1, abc[:1], []string{"d"}, func(t *testing.T, s *site) {
+		s.backup = s.backUp(s.servers["a"].Node)
+		require.Equal(t, "2", s.count(s.servers["d"].Node, time.Minute))
+		s.crash("a")
+		s.Wipe("a")
+		s.start("a")
+		time.Sleep(500 * time.Millisecond)
+		require.NoError(t, s.servers["d"].Close())
+		time.Sleep(14 * time.Second)
+		require.Contains(t, s.servers["a"].Node.Status().NoLeaderReason, `["d"] have not told it yet`)
+		require.Equal(t, "2", s.count(s.servers["a"].Node, 5*time.Second))
+	})
+}
+
 func TestRestoredNodesMayStartLate(t *testing.T) {
 	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		simulate(t, seed, abcde, nil, func(t *testing.T, s *site) {
