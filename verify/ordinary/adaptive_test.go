@@ -17,6 +17,10 @@ const defaultInitial = 20 // of AdaptiveConfig
 // Without a guard, these services would lose no call. An Adaptive sees only latencies, and a run of slow
 // calls looks like a queue. So a single service can lose many calls by chance, and a seed judges the mean.
 // Its bound leaves room for one service that loses a third.
+//
+// Gradient misses the bound with about one seed in a hundred, such as 184720750 and 184721123. Its first
+// baseline has only fast calls, because no slow call has ended yet. While it then halves the limit to measure
+// again, it takes a mean that falls by chance for a queue that drains, and restores only part of the limit.
 func TestAdaptiveServesFastAndSlowRoutes(t *testing.T) {
 	forSeeds(t, 4, func(t *testing.T, w world) {
 		const services = 12
