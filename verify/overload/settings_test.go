@@ -39,10 +39,30 @@ func (c cell) bulkhead() breaker.Guard {
 	return must(breaker.NewBulkhead(breaker.BulkheadConfig{Concurrent: c.workers, Waiting: c.queue()}))
 }
 
-func (c cell) adaptive() breaker.Guard {
+const defaultInitial = 20 // of AdaptiveConfig
+
+func (c cell) maxLatency() time.Duration {
 	// No limit falls below one call, so one call of each guard has to fit.
-	maxLatency := max(min(500*ms, c.timeout/4), 2*c.alone(), c.timeFor(c.guards))
-	initial := min(20, max(c.callsIn(maxLatency)/c.guards, 1))
+	return max(min(500*ms, c.timeout/4), 2*c.alone(), c.timeFor(c.guards))
+}
+
+func (c cell) largestInitial() int { return max(c.callsIn(c.maxLatency())/c.guards, 1) }
+
+// initialChoices returns both choices for a slow store on long links, if they differ.
+func (c cell) initialChoices(s subject) []initialChoice {
+	slowAndFar := s.store != nil && c.capacity < 120 && c.roundTrip() >= 100*ms
+	if slowAndFar && c.largestInitial() > defaultInitial {
+		return []initialChoice{raisedInitial, lowInitial}
+	}
+	return []initialChoice{""}
+}
+
+func (c cell) adaptive() breaker.Guard {
+	maxLatency := c.maxLatency()
+	initial := c.largestInitial()
+	if c.initial != raisedInitial {
+		initial = min(initial, defaultInitial)
+	}
 	config := breaker.AdaptiveConfig{
 		Algorithm: breaker.Gradient{MaxLatency: maxLatency},
 		Initial:   initial,

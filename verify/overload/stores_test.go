@@ -58,7 +58,7 @@ func awaitReady[N node](w *sim.World, nodes []N) {
 
 // setRoundTrips makes the links so long that a write with two round trips needs the time of a call alone.
 func setRoundTrips(w *sim.World, c cell) {
-	trip := (c.alone() - c.timeFor(1)) / 2
+	trip := c.roundTrip()
 	for _, from := range names {
 		for _, to := range names {
 			if from != to {
