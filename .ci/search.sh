@@ -36,19 +36,22 @@ step_seeds() {
 	SIM_SEED=$first search_seeds
 }
 
+# search_seeds goes on after a failure, so that one rare seed does not hide the later searches.
 search_seeds() {
-	SIM_SEEDS=200000 with_more_memory go test -count=1 -timeout 2h ./raft/core -run '^TestSimulation$'
-	SIM_SEEDS=${SIM_SEEDS:-500} go test -count=1 -timeout 5h ./...
-	SIM_SEED=$((SIM_SEED + ${SIM_SEEDS:-500})) SIM_SEEDS=1500 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestServiceKeepsTheRules$'
-	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./service -run '^TestStockSurvivesFaults$'
-	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./kv -run '^TestSimulatedKeysExpireOnTime$'
-	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./regions -all
-	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./overload
-	SIM_SEEDS=500 go -C verify test -count=1 -timeout 2h ./ordinary
-	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500
-	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500 -pubsub.syncdelay 100ms
-	go test -count=1 -timeout 1h ./pubsub/internal/group -group.seeds 10000
-	SIM_SEEDS=500 go -C pubsub/kafka test -count=1 -timeout 1h . -run '^Test(Churn|NoOwner|Memory)' -backlog 1000000
+	local status=0
+	SIM_SEEDS=200000 with_more_memory go test -count=1 -timeout 2h ./raft/core -run '^TestSimulation$' || status=1
+	SIM_SEEDS=${SIM_SEEDS:-500} go test -count=1 -timeout 5h ./... || status=1
+	SIM_SEED=$((SIM_SEED + ${SIM_SEEDS:-500})) SIM_SEEDS=1500 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestServiceKeepsTheRules$' || status=1
+	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./service -run '^TestStockSurvivesFaults$' || status=1
+	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./kv -run '^TestSimulatedKeysExpireOnTime$' || status=1
+	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./regions -all || status=1
+	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./overload || status=1
+	SIM_SEEDS=500 go -C verify test -count=1 -timeout 2h ./ordinary || status=1
+	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500 || status=1
+	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500 -pubsub.syncdelay 100ms || status=1
+	go test -count=1 -timeout 1h ./pubsub/internal/group -group.seeds 10000 || status=1
+	SIM_SEEDS=500 go -C pubsub/kafka test -count=1 -timeout 1h . -run '^Test(Churn|NoOwner|Memory)' -backlog 1000000 || status=1
+	return $status
 }
 
 # Guided fuzzing, complete enumerations, large sizes, and many faults of real processes.
