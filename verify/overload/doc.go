@@ -17,6 +17,9 @@
 // Capacities of 20 to 40 calls a second are drawn too, although the promise leaves them out. A long
 // search finds a few of those that get less than 80%.
 //
+// A slow store on long links runs twice: with the Initial that the manual advises for it, and with the
+// default. The second run is outside the promise, and has a lower bound.
+//
 // A seed fixes the cell and the times of its calls, but not the jitter of retries or the order of
 // goroutines. The settings that the manual teaches are in settings_test.go.
 package overload

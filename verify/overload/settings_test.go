@@ -48,7 +48,8 @@ func (c cell) maxLatency() time.Duration {
 
 func (c cell) largestInitial() int { return max(c.callsIn(c.maxLatency())/c.guards, 1) }
 
-// initialChoices returns both choices for a slow store on long links, if they differ.
+// initialChoices returns both choices for a slow store on long links, if they differ. The manual
+// calls a store slow below 120 writes a second. Long links are those between continents.
 func (c cell) initialChoices(s subject) []initialChoice {
 	slowAndFar := s.store != nil && c.capacity < 120 && c.roundTrip() >= 100*ms
 	if slowAndFar && c.largestInitial() > defaultInitial {
