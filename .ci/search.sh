@@ -1,8 +1,9 @@
 # The steps of .ci/run that take hours. The GitHub workflow runs each of them as a job of its own.
 
+# The step seeds comes last, because new seeds are the most likely to fail.
 step_search() {
 	local name
-	for name in behaviour platforms-all mutants seeds long ageing; do run_step $name; done
+	for name in behaviour platforms-all mutants long ageing seeds; do run_step $name; done
 }
 
 # The race detector, other systems and processors, and the newest Go, beyond the default steps.
@@ -39,6 +40,7 @@ step_seeds() {
 # search_seeds goes on after a failure, so that one rare seed does not hide the later searches.
 search_seeds() {
 	local status=0
+	trap 'exit 130' INT # go test turns Ctrl-C into an ordinary failure
 	SIM_SEEDS=200000 with_more_memory go test -count=1 -timeout 2h ./raft/core -run '^TestSimulation$' || status=1
 	SIM_SEEDS=${SIM_SEEDS:-500} go test -count=1 -timeout 5h ./... || status=1
 	SIM_SEED=$((SIM_SEED + ${SIM_SEEDS:-500})) SIM_SEEDS=1500 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestServiceKeepsTheRules$' || status=1
@@ -51,6 +53,7 @@ search_seeds() {
 	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500 -pubsub.syncdelay 100ms || status=1
 	go test -count=1 -timeout 1h ./pubsub/internal/group -group.seeds 10000 || status=1
 	SIM_SEEDS=500 go -C pubsub/kafka test -count=1 -timeout 1h . -run '^Test(Churn|NoOwner|Memory)' -backlog 1000000 || status=1
+	[ $status = 0 ] || echo "A search has failed. Look for FAIL above."
 	return $status
 }
 
