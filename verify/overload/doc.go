@@ -17,8 +17,8 @@
 // Capacities of 20 to 40 calls a second are drawn too, although the promise leaves them out. A long
 // search finds a few of those that get less than 80%.
 //
-// If the manual advises a higher Initial for a drawn store, which is then slow and on long links, the cell
-// runs twice: with that Initial, and with the default. The second run is outside the promise, and needs less.
+// A slow store on long links runs twice if the manual advises a higher Initial for it: with that Initial,
+// and with the default. The second run is outside the promise, and has a lower bound for its goodput.
 //
 // A seed fixes the cell and the times of its calls, but not the jitter of retries or the order of
 // goroutines. The settings that the manual teaches are in settings_test.go.
