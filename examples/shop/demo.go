@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/parley-go/parley/examples/internal/cli"
+	"github.com/parley-go/parley/examples/internal/pgserver"
 	"github.com/parley-go/parley/examples/internal/process"
 )
 
@@ -43,7 +44,7 @@ func runDemo(ctx context.Context, args []string) error {
 	signal.Ignore(syscall.SIGPIPE)
 	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP)
 	defer stop()
-	stopPostgres, err := ensurePostgres()
+	stopPostgres, err := pgserver.Ensure()
 	if err != nil {
 		return err
 	}

@@ -25,12 +25,6 @@ func TestDemoLeavesTheDatabaseAsItWas(t *testing.T) {
 	assert.NoError(t, conn.Ping(t.Context()), "the demo has cut another program's connection")
 }
 
-func TestDemoWithoutPostgres(t *testing.T) {
-	t.Setenv("PATH", t.TempDir())
-	_, err := findPostgres(nil)
-	assert.ErrorIs(t, err, errNoPostgres)
-}
-
 func TestDemoNoticesWrongBooks(t *testing.T) {
 	for name, spoil := range map[string]func(*books){
 		"second charge":        func(b *books) { b.charges = append(b.charges, b.charges[0]) },

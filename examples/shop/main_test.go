@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/examples/internal/pgserver"
 	"github.com/parley-go/parley/examples/internal/process"
 	"github.com/parley-go/parley/retry"
 )
@@ -23,8 +24,8 @@ func TestMain(m *testing.M) {
 	if process.IsChild() {
 		main()
 	}
-	stop, err := ensurePostgres()
-	if errors.Is(err, errNoPostgres) && os.Getenv("CI") == "" {
+	stop, err := pgserver.Ensure()
+	if errors.Is(err, pgserver.ErrNotInstalled) && os.Getenv("CI") == "" {
 		os.Exit(m.Run())
 	} else if err != nil {
 		log.Fatal(err)
@@ -37,7 +38,7 @@ func TestMain(m *testing.M) {
 
 func needPostgres(t *testing.T) {
 	if os.Getenv("PARLEY_POSTGRES") == "" {
-		t.Skip(errNoPostgres)
+		t.Skip(pgserver.ErrNotInstalled)
 	}
 }
 

@@ -1,6 +1,6 @@
 //go:build unix
 
-package main
+package pgserver
 
 import (
 	"errors"
@@ -12,10 +12,10 @@ import (
 // owner. PostgreSQL refuses to run as root, so root gives the directory to the user nobody.
 func makeServerDirectory() (dir string, owner *syscall.SysProcAttr, err error) {
 	if os.Geteuid() != 0 {
-		dir, err = os.MkdirTemp("", "shop-postgres")
+		dir, err = os.MkdirTemp("", "parley-postgres")
 		return dir, nil, err
 	}
-	dir, err = os.MkdirTemp("/tmp", "shop-postgres") // root's TMPDIR may be closed to other users
+	dir, err = os.MkdirTemp("/tmp", "parley-postgres") // root's TMPDIR may be closed to other users
 	if err != nil {
 		return "", nil, err
 	}

@@ -1,6 +1,6 @@
 //go:build !unix
 
-package main
+package pgserver
 
 import (
 	"os"
@@ -9,6 +9,6 @@ import (
 
 // makeServerDirectory returns a temporary directory of the current user.
 func makeServerDirectory() (dir string, owner *syscall.SysProcAttr, err error) {
-	dir, err = os.MkdirTemp("", "shop-postgres")
+	dir, err = os.MkdirTemp("", "parley-postgres")
 	return dir, nil, err
 }

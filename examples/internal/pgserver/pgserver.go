@@ -1,4 +1,5 @@
-package main
+// Package pgserver starts a private PostgreSQL for a demo or for tests.
+package pgserver
 
 import (
 	"crypto/rand"
@@ -14,7 +15,8 @@ import (
 	"github.com/parley-go/parley/examples/internal/process"
 )
 
-var errNoPostgres = errors.New(`PostgreSQL was not found: run "sudo apt-get install postgresql" or "brew install postgresql@17", or set PARLEY_POSTGRES to a server's URL`)
+// ErrNotInstalled means that Ensure has found neither a URL nor the programs of a server.
+var ErrNotInstalled = errors.New(`PostgreSQL was not found: run "sudo apt-get install postgresql" or "brew install postgresql@17", or set PARLEY_POSTGRES to a server's URL`)
 
 // postgresOutsidePath lists where installers put the server without adding it to PATH.
 var postgresOutsidePath = []string{
@@ -42,11 +44,11 @@ func findPostgres(patterns []string) (string, error) {
 			return filepath.Dir(path), err
 		}
 	}
-	return "", errNoPostgres
+	return "", ErrNotInstalled
 }
 
-// ensurePostgres starts a private server and sets PARLEY_POSTGRES, unless that is set already.
-func ensurePostgres() (stop func() error, err error) {
+// Ensure starts a private server and sets PARLEY_POSTGRES, unless that is set already.
+func Ensure() (stop func() error, err error) {
 	if os.Getenv("PARLEY_POSTGRES") != "" {
 		return func() error { return nil }, nil
 	}
@@ -81,7 +83,7 @@ func (s *privateServer) start() error {
 	if err := os.Chmod(filepath.Join(s.dir, "password"), 0o644); err != nil { // with any umask
 		return err
 	}
-	err := s.run("initdb", "--no-sync", "--no-locale", "--encoding=UTF8", "--auth=password", "--username=shop", "--pwfile=password")
+	err := s.run("initdb", "--no-sync", "--no-locale", "--encoding=UTF8", "--auth=password", "--username=parley", "--pwfile=password")
 	if err != nil {
 		return err
 	}
@@ -97,7 +99,7 @@ func (s *privateServer) start() error {
 	if err := s.run("pg_ctl", "start", "--wait", "-o", options); err != nil {
 		return err
 	}
-	return os.Setenv("PARLEY_POSTGRES", fmt.Sprintf("postgres://shop:%s@%s/postgres?sslmode=disable", password, addresses[0]))
+	return os.Setenv("PARLEY_POSTGRES", fmt.Sprintf("postgres://parley:%s@%s/postgres?sslmode=disable", password, addresses[0]))
 }
 
 func (s *privateServer) stop() error {
