@@ -34,7 +34,7 @@ type newDiskMark struct {
 func (m newDiskMark) update(log wal.Report) (isSet bool, err error) {
 	_, err = m.files.Stat(m.path())
 	if errors.Is(err, fs.ErrNotExist) {
-		if log.Last > 0 || log.Snapshot.Index > 0 {
+		if !isEmpty(log) {
 			return false, nil
 		}
 		err = m.create()
@@ -44,6 +44,8 @@ func (m newDiskMark) update(log wal.Report) (isSet bool, err error) {
 	}
 	return true, nil
 }
+
+func isEmpty(log wal.Report) bool { return log.Last == 0 && log.Snapshot.Index == 0 }
 
 func (m newDiskMark) create() error {
 	file, err := m.files.Create(m.path())
