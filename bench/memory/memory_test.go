@@ -54,7 +54,7 @@ type implementation struct {
 // and started again. Each value is that of the server that has needed most.
 //
 // The column parley-small has the settings of docs/sizing.md for a small state: a SnapshotBytes of 4 MiB,
-// and a KeepEntries of 100. The lead is that of the defaults.
+// and a KeepEntries of 100. The lead compares the column parley, not parley-small.
 //
 // For the peers, this table measures a start: a run ends before the first snapshot of hashicorp, and with
 // commands of 256 KiB or more before that of etcd. In one run with ten times as many commands of 1 MiB,
