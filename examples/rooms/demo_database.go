@@ -39,10 +39,15 @@ func (db *standInDatabase) save(_ context.Context, shard int, token lease.Token,
 	return nil
 }
 
-func (db *standInDatabase) stored(name string) room {
+// stored returns the rooms of all shards.
+func (db *standInDatabase) stored() map[string]room {
 	db.mu.Lock()
 	defer db.mu.Unlock()
-	return db.rooms[shardOf(name)][name]
+	all := map[string]room{}
+	for _, rooms := range db.rooms {
+		maps.Copy(all, rooms)
+	}
+	return all
 }
 
 // errRemoteFenced carries lease.ErrFenced from the demo to its nodes.

@@ -68,12 +68,12 @@ func (h *history) begin(r request) (highest int) {
 }
 
 // compare returns the result of all requests so far. If two visits have returned the same count, one is lost.
-func (h *history) compare(db *standInDatabase) result {
+func (h *history) compare(database map[string]room) result {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	total := h.counts
 	for name, past := range h.rooms {
-		stored := db.stored(name).Visits
+		stored := database[name].Visits
 		total.doubled += max(0, stored-past.sent)
 		seen := map[int]bool{}
 		for _, count := range past.answered {

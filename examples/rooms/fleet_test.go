@@ -38,19 +38,26 @@ type fleet struct {
 	nodes []*node
 }
 
-// runFleet starts nodes, and sends requests during the event. Then every room must answer.
-func runFleet(t *testing.T, seed uint64, wrap func(database) database, nodes []string, event func(*fleet)) (r result) {
+// withVoter starts the voter, and passes a fleet without nodes to test.
+func withVoter(t *testing.T, seed uint64, test func(*fleet)) {
 	sim.Run(t, sim.Config{Seed: seed, Trace: 1}, func(w *sim.World) {
-		t := w.T()
 		host, err := raft.NewHost(raft.HostConfig{Transport: w.Join("voter")})
-		require.NoError(t, err)
+		require.NoError(w.T(), err)
 		defer host.Close()
 		leases, err := lease.Start(host, lease.Config{Storage: raft.NewMemoryStorage(), Voters: []string{"voter"}})
-		require.NoError(t, err)
+		require.NoError(w.T(), err)
 		defer leases.Close()
-		db, h := &standInDatabase{}, newHistory()
-		f := &fleet{World: w, db: wrap(db), balancer: newBalancer(), stops: map[string]func(){}}
+		f := &fleet{World: w, balancer: newBalancer(), stops: map[string]func(){}}
 		defer f.crashAll()
+		test(f)
+	})
+}
+
+// runFleet starts nodes, and sends requests during the event. Then every room must answer.
+func runFleet(t *testing.T, seed uint64, wrap func(database) database, nodes []string, event func(*fleet)) (r result) {
+	withVoter(t, seed, func(f *fleet) {
+		t, db, h := f.T(), &standInDatabase{}, newHistory()
+		f.db = wrap(db)
 		f.start(nodes...)
 		time.Sleep(2 * time.Second) // for the voter's election
 		f.visitAllRooms(h)
@@ -62,13 +69,13 @@ func runFleet(t *testing.T, seed uint64, wrap func(database) database, nodes []s
 
 		f.saveTime.Store(0)
 		time.Sleep(databaseTimeout)
-		r = h.compare(db)       // now, because the next visits could repair an overwritten room
-		r.requests -= roomCount // count only those during the event
+		r = h.compare(db.stored()) // now, because the next visits could repair an overwritten room
+		r.requests -= roomCount    // count only those during the event
 		f.visitAllRooms(h)
 		for id := range shardCount {
 			require.Len(t, f.ownersOf(id), 1, "the owners of shard %d", id)
 		}
-		r.lost = max(r.lost, h.compare(db).lost)
+		r.lost = max(r.lost, h.compare(db.stored()).lost)
 		t.Logf("%+v", r)
 	})
 	return r
@@ -146,20 +153,24 @@ func (c connection) save(ctx context.Context, id int, token lease.Token, changed
 func (f *fleet) start(names ...string) {
 	for _, name := range names {
 		t := f.Join(name)
-		n, err := newNode(t, connection{f, t}, slog.New(slog.DiscardHandler))
-		require.NoError(f.T(), err)
-		f.mu.Lock()
-		f.nodes = append(f.nodes, n)
-		f.mu.Unlock()
-		ctx, cancel := context.WithCancel(t.Context())
-		f.stops[name] = cancel
-		f.running.Go(func() {
-			defer t.Close()
-			assert.NoError(f.T(), n.run(ctx, "voter"))
-		})
-		f.balancer.add(name, n.do)
+		f.startNode(t, connection{f, t})
 	}
 	time.Sleep(time.Second)
+}
+
+func (f *fleet) startNode(t *sim.Transport, db database) {
+	n, err := newNode(t, db, slog.New(slog.DiscardHandler))
+	require.NoError(f.T(), err)
+	f.mu.Lock()
+	f.nodes = append(f.nodes, n)
+	f.mu.Unlock()
+	ctx, cancel := context.WithCancel(t.Context())
+	f.stops[t.Local()] = cancel
+	f.running.Go(func() {
+		defer t.Close()
+		assert.NoError(f.T(), n.run(ctx, "voter"))
+	})
+	f.balancer.add(t.Local(), n.do)
 }
 
 // stop stops nodes gracefully and at once, and returns a second later.

@@ -4,34 +4,83 @@
 //
 //	go -C examples run ./rooms   # scales up, rolls out and kills a node, while clients send requests
 //
-// Read and copy room.go, shard.go, node.go and route.go. The other files are the demo. README.md
-// names the limits, and says when to choose the example shards instead.
+// Read room.go, shard.go, node.go and route.go first. README.md says which files to copy, how to run
+// them on PostgreSQL, and when to choose the example shards instead.
 package main
 
 import (
 	"context"
-	"io"
+	"errors"
+	"flag"
+	"fmt"
+	"log"
 	"os"
-
-	"github.com/parley-go/parley/examples/internal/cli"
-	"github.com/parley-go/parley/examples/internal/process"
-	"github.com/parley-go/parley/raft/lease"
+	"os/signal"
+	"syscall"
 )
 
-const help = `rooms gives each key one owner while it adds, replaces and kills nodes. It takes no arguments.`
+const (
+	clusterName = "rooms"
 
-func main() {
-	cli.Main("rooms", func(ctx context.Context, args []string) error {
-		return run(process.WithParent(ctx), args, os.Stdout)
-	})
+	usage = `The commands are:
+  rooms tables   creates the tables in the database of $PARLEY_POSTGRES
+  rooms voter    runs one of the three processes that store the leases
+  rooms node     runs a node, which owns rooms and serves HTTP`
+)
+
+var commands = map[string]func(ctx context.Context, args []string) error{
+	"tables": createTables,
+	"voter":  runVoter,
+	"node":   runNode,
 }
 
-func run(ctx context.Context, args []string, out io.Writer) error {
-	if process.IsChild() && len(args) == 2 {
-		return runDemoNode(ctx, args[0], args[1])
+func main() {
+	runDemoIfAsked() // delete this line in your copy
+	if err := runCommand(context.Background(), os.Args[1:]); err != nil {
+		log.Fatal(err)
 	}
-	if err := cli.ParseFlags(cli.NewFlags("rooms", help, out), args); err != nil {
+}
+
+// runCommand cancels the context of the command on Ctrl-C or SIGTERM.
+func runCommand(ctx context.Context, args []string) error {
+	if !isCommand(args) {
+		return fmt.Errorf("the first argument must be a command\n%s", usage)
+	}
+	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	return commands[args[0]](ctx, args[1:])
+}
+
+func isCommand(args []string) bool { return len(args) > 0 && commands[args[0]] != nil }
+
+func parseFlags(flags *flag.FlagSet, args []string) error {
+	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	return runDemo(ctx, out, scenario{firstNodes: 3, addedNodes: 2, ttl: lease.DefaultTTL})
+	if flags.NArg() > 0 {
+		return fmt.Errorf("unexpected argument %q: see -h", flags.Arg(0))
+	}
+	return nil
+}
+
+func createTables(ctx context.Context, args []string) error {
+	if err := parseFlags(flag.NewFlagSet("rooms tables", flag.ExitOnError), args); err != nil {
+		return err
+	}
+	db, err := openDatabase(ctx)
+	if err != nil {
+		return err
+	}
+	defer db.close()
+	_, err = db.saves.Exec(ctx, schema)
+	return err
+}
+
+// openDatabase takes the URL from the environment, because other users can read a command line.
+func openDatabase(ctx context.Context) (postgres, error) {
+	url := os.Getenv("PARLEY_POSTGRES")
+	if url == "" {
+		return postgres{}, errors.New("set PARLEY_POSTGRES to a URL such as postgres://user:password@localhost/rooms")
+	}
+	return openPostgres(ctx, url)
 }

@@ -54,13 +54,18 @@ func (n *node) run(ctx context.Context, voters ...string) error {
 		return err
 	}
 	defer func() { _ = leases.Close() }()
+	return n.runWith(ctx, leases)
+}
+
+// runWith is run for a caller that also needs the leases, for example for a status page.
+func (n *node) runWith(ctx context.Context, leases *lease.Leases) error {
 	stopServing := serveJSON(n.transport, service, n.serve)
 	defer stopServing()
 
 	// A node is in the ring while it holds a lease of its own. With a ring from gossip, a node that
 	// cannot reach the voters would keep its shards without serving them.
 	var keepers sync.WaitGroup
-	err = leases.Lead(ctx, nodePrefix+n.transport.Local(), func(ctx context.Context, _ lease.Token) error {
+	err := leases.Lead(ctx, nodePrefix+n.transport.Local(), func(ctx context.Context, _ lease.Token) error {
 		defer n.owners.Remove(n.transport.Local())
 		err := n.followRing(ctx, leases, &keepers)
 		if cause := context.Cause(ctx); errors.Is(cause, lease.ErrLost) {
@@ -75,6 +80,17 @@ func (n *node) run(ctx context.Context, voters ...string) error {
 	// Refuse calls until the other nodes have the new ring. They cannot retry a call that breaks off.
 	time.Sleep(2 * listInterval)
 	return nil
+}
+
+// checkReady fails while this node is not in its own ring, which it then cannot keep up to date.
+// It does not ask the database, because a node can forward requests without it.
+func (n *node) checkReady(context.Context) error {
+	for member := range n.owners.Nodes() {
+		if member.Name == n.transport.Local() {
+			return nil
+		}
+	}
+	return errors.New("this node has no lease from the voters")
 }
 
 // followRing runs keep for each shard that the ring assigns to this node.

@@ -159,6 +159,42 @@ func TestInvalidNamesAreRefused(t *testing.T) {
 	}
 }
 
+func TestOwnerRefusesFieldsOfANewerVersion(t *testing.T) {
+	type newerRequest struct {
+		Room   string
+		Visit  bool   `json:",omitzero"`
+		Rename string `json:",omitzero"`
+	}
+	withVoter(t, 1, func(f *fleet) {
+		t := f.T()
+		f.db = &standInDatabase{}
+		f.start("old")
+		time.Sleep(3 * time.Second)
+		newer := f.Join("newer")
+		_, err := callJSON[room](t.Context(), newer, "old", service, newerRequest{Room: "lobby", Visit: true, Rename: "hall"})
+		require.ErrorIs(t, err, errInvalid)
+		got, err := callJSON[room](t.Context(), newer, "old", service, newerRequest{Room: "lobby", Visit: true})
+		require.NoError(t, err)
+		require.Equal(t, 1, got.Visits)
+	})
+}
+
+func TestNodeIsReadyWhileItHasItsLease(t *testing.T) {
+	withVoter(t, 1, func(f *fleet) {
+		t := f.T()
+		f.db = &standInDatabase{}
+		f.start("a")
+		time.Sleep(3 * time.Second)
+		require.NoError(t, f.nodes[0].checkReady(t.Context()))
+		f.Cut("a", "voter")
+		time.Sleep(lease.DefaultTTL)
+		require.Error(t, f.nodes[0].checkReady(t.Context()))
+		f.Heal()
+		time.Sleep(5 * time.Second)
+		require.NoError(t, f.nodes[0].checkReady(t.Context()))
+	})
+}
+
 func intact(db database) database         { return db }
 func withoutFencing(db database) database { return unfencedDatabase{db} }
 func withoutSaving(db database) database  { return discardingDatabase{db} }

@@ -50,7 +50,7 @@ func TestPausedOwner(t *testing.T) {
 				require.NoError(t, h.send(t.Context(), next.serve, visit))
 
 				require.ErrorIs(t, h.send(t.Context(), old.serve, c.request), c.err)
-				require.Equal(t, c.want, h.compare(db).violations)
+				require.Equal(t, c.want, h.compare(db.stored()).violations)
 			})
 		})
 	}
@@ -62,7 +62,7 @@ func TestLoadAloneFencesTheOldOwner(t *testing.T) {
 	mustLoad(t, db, 2)
 	_, err := old.serve(t.Context(), visit)
 	require.ErrorIs(t, err, errNotOwner)
-	require.Zero(t, db.stored(visit.Room))
+	require.Zero(t, db.stored()[visit.Room])
 }
 
 // A slowDatabase needs a second for each save.
@@ -107,6 +107,6 @@ func TestHandoverWaitsOnlyForTheRunningSave(t *testing.T) {
 		}
 		s.giveUp(nil)
 		require.ErrorIs(t, s.wait(), context.Canceled)
-		require.Equal(t, 1, db.stored(visit.Room).Visits)
+		require.Equal(t, 1, db.stored()[visit.Room].Visits)
 	})
 }
