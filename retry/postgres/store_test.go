@@ -102,6 +102,20 @@ func TestAnOutageIsLoggedOnceAMinute(t *testing.T) {
 	require.Equal(t, 3, strings.Count(logged.String(), refused.Error()))
 }
 
+func TestTheCauseOfAResponseThatIsNotSavedIsLoggedOnce(t *testing.T) {
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	full := errors.New("too many clients")
+	store, err := New(&unreachable{err: full}, Config{})
+	require.NoError(t, err)
+	for range 100 {
+		require.ErrorIs(t, save(store, time.Minute), full)
+	}
+	require.NoError(t, store.Close())
+	require.Equal(t, 1, strings.Count(logged.String(), full.Error()))
+}
+
 // A lateDriver reads the values of a statement only when the test lets it.
 type lateDriver struct {
 	driver.Connector
