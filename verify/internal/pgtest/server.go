@@ -29,6 +29,7 @@ type Server struct {
 	data     string
 	owner    *syscall.Credential
 	process  *exec.Cmd // nil while the server is down
+	frozen   []int     // the IDs of the processes that Freeze has stopped
 }
 
 // Start starts an empty server, which ends with the test. If PostgreSQL is not installed, Start
@@ -112,11 +113,14 @@ func (s *Server) NewSchema(t testing.TB) string {
 }
 
 // Crash ends the server without a checkpoint. It does nothing if the server is down.
-func (s *Server) Crash(t testing.TB) {
+func (s *Server) Crash(t testing.TB) { s.stop(t, syscall.SIGQUIT) }
+
+func (s *Server) stop(t testing.TB, signal syscall.Signal) {
 	if s.process == nil {
 		return
 	}
-	assert.NoError(t, s.process.Process.Signal(syscall.SIGQUIT))
+	assert.NoError(t, s.process.Process.Signal(signal))
+	s.Thaw()
 	assert.NoError(t, s.process.Wait())
 	s.process = nil
 }
