@@ -15,12 +15,16 @@ import (
 	"github.com/parley-go/parley/verify/internal/pgtest"
 )
 
-var long = flag.Bool("long", false, "run the test with a synchronous standby")
+var long = flag.Bool("long", false, "run the tests with a frozen primary, and with a synchronous standby that is cut off")
 
-func TestNothingIsConfirmedThatASynchronousStandbyLacks(t *testing.T) {
+func needLong(t *testing.T) {
 	if !*long {
 		t.Skip("needs -long")
 	}
+}
+
+func TestNothingIsConfirmedThatASynchronousStandbyLacks(t *testing.T) {
+	needLong(t)
 	f := newFixture(t, pgtest.Start(t))
 	p := newPipeline(t, f, f)
 	standby := f.server.StartStandby(t)

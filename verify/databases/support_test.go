@@ -4,6 +4,7 @@ package databases
 
 import (
 	"context"
+	"fmt"
 	"os"
 	"testing"
 	"time"
@@ -28,14 +29,20 @@ var accounts = []string{"alice", "bob", "carol"}
 
 func newFixture(t *testing.T, server *pgtest.Server) fixture {
 	url := server.NewSchema(t)
-	pgtest.Exec(t, url, readFile(t, "schema.sql"))
-	pgtest.Exec(t, url, `INSERT INTO accounts SELECT unnest($1::text[]), 1000`, accounts)
+	createTables(t, url)
 	proxy := server.StartProxy(t, url)
 	return fixture{connect(t, proxy.URL), server, proxy, url}
 }
 
-func connect(t *testing.T, url string) database {
-	pool, err := pgxpool.New(t.Context(), url+"&pool_max_conns=8")
+func createTables(t *testing.T, url string) {
+	pgtest.Exec(t, url, readFile(t, "schema.sql"))
+	pgtest.Exec(t, url, `INSERT INTO accounts SELECT unnest($1::text[]), 1000`, accounts)
+}
+
+func connect(t *testing.T, url string) database { return connectAtMost(t, url, 8) }
+
+func connectAtMost(t *testing.T, url string, conns int) database {
+	pool, err := pgxpool.New(t.Context(), fmt.Sprint(url, "&pool_max_conns=", conns))
 	require.NoError(t, err)
 	t.Cleanup(pool.Close)
 	guard, err := breaker.New(breaker.Config{})
