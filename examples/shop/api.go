@@ -57,6 +57,11 @@ func (s *shop) handleOrder(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
+// handleHealth does not ask the database, whose outage would fail the checks of all replicas at once.
+func handleHealth(w http.ResponseWriter, _ *http.Request) {
+	fmt.Fprintln(w, "ok")
+}
+
 func parseOrder(r *http.Request) (order, error) {
 	if err := r.ParseForm(); err != nil {
 		return order{}, err

@@ -71,6 +71,7 @@ func serve(ctx context.Context, db *pgxpool.Pool, listen, providerURL string) er
 	slog.Info("the shop takes orders", "address", listener.Addr())
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST /orders", s.handleOrder)
+	mux.HandleFunc("GET /healthz", handleHealth)
 	server := &http.Server{Handler: mux, ReadTimeout: 10 * time.Second, WriteTimeout: 20 * time.Second, IdleTimeout: 2 * time.Minute}
 	failed := make(chan error, 1)
 	go func() { failed <- server.Serve(listener) }()

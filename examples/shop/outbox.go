@@ -28,12 +28,15 @@ type event struct {
 //
 // To feed a broker, let s.deliver append the event with its Key and with pubsub.ID(e.ID).
 func (s *shop) relay(ctx context.Context) (found bool, err error) {
+	// With this mode, the server plans the query each time. It would otherwise keep the plan for an
+	// empty outbox, whose time grows with the square of the number of events.
+	const planEachTime = pgx.QueryExecModeCacheDescribe
 	rows, _ := s.db.Query(ctx, `
 		UPDATE outbox SET due = now() + interval '10 s' WHERE id = ANY (ARRAY (
 			SELECT id FROM outbox o
 			WHERE due <= now() AND seq = (SELECT min(seq) FROM outbox WHERE key = o.key)
 			ORDER BY due LIMIT 50 FOR UPDATE SKIP LOCKED))
-		RETURNING id::text, key, kind, pg_postmaster_start_time() AS server_start`)
+		RETURNING id::text, key, kind, pg_postmaster_start_time() AS server_start`, planEachTime)
 	events, err := pgx.CollectRows(rows, pgx.RowToStructByName[event])
 	if err != nil || len(events) == 0 {
 		return false, err

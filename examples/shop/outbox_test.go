@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 )
@@ -92,6 +93,20 @@ func TestLastPauseOfAFailingEventIsHalfAnHour(t *testing.T) {
 	assert.True(t, f.step(f.relay))
 	assert.False(t, f.step(f.relay))
 	assert.Equal(t, 1, f.count("outbox WHERE due - now() BETWEEN '30 min' AND '35 min'"))
+}
+
+// With the plan for an empty outbox, this poll would compare 900 million pairs of events.
+func TestRelayKeepsUpWithABurstAfterAQuietTime(t *testing.T) {
+	f := newFixture(t)
+	f.exec("ALTER TABLE outbox SET (autovacuum_enabled = off); INSERT INTO outbox (key, kind) VALUES ('a', '1')")
+	f.exec("ANALYZE outbox")
+	f.drain()
+	f.exec("INSERT INTO outbox (key, kind) SELECT n, 'placed' FROM generate_series(1, 30000) n")
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+	defer cancel()
+	_, err := f.relay(ctx)
+	assert.NoError(t, err)
+	assert.Equal(t, 30000-50, f.count("outbox"))
 }
 
 func TestPruneKeepsTheIDsOfEventsThatCanComeAgain(t *testing.T) {

@@ -45,6 +45,7 @@ func TestMain(m *testing.M) {
 type shop struct {
 	t        *testing.T
 	db       *pgtest.Server
+	url      string // of the database, for the replicas
 	provider *provider
 	replicas []atomic.Pointer[replica]
 
@@ -58,7 +59,13 @@ type replica struct {
 }
 
 func startShop(t *testing.T, replicas int, p *provider) *shop {
-	s := &shop{t: t, db: pgtest.Start(t), provider: p, replicas: make([]atomic.Pointer[replica], replicas), answered: map[int]bool{}}
+	db := pgtest.Start(t)
+	return startShopAt(t, db, db.URL, replicas, p)
+}
+
+// startShopAt lets the replicas reach db through url.
+func startShopAt(t *testing.T, db *pgtest.Server, url string, replicas int, p *provider) *shop {
+	s := &shop{t: t, db: db, url: url, provider: p, replicas: make([]atomic.Pointer[replica], replicas), answered: map[int]bool{}}
 	schema, err := os.ReadFile(filepath.Join(example, "schema.sql"))
 	require.NoError(t, err)
 	pgtest.Exec(t, s.db.URL, string(schema))
@@ -75,7 +82,7 @@ func (s *shop) startReplica(i int) {
 	require.NoError(s.t, err)
 	defer logFile.Close()
 	r := &replica{cmd: exec.Command(binary, "-listen", "127.0.0.1:0", "-provider", s.provider.url)}
-	r.cmd.Env = append(os.Environ(), fmt.Sprintf("PARLEY_POSTGRES=%s&pool_max_conns=%d", s.db.URL, poolSize))
+	r.cmd.Env = append(os.Environ(), fmt.Sprintf("PARLEY_POSTGRES=%s&pool_max_conns=%d", s.url, poolSize))
 	r.cmd.Stderr = logFile
 	require.NoError(s.t, r.cmd.Start())
 	s.t.Cleanup(func() {
