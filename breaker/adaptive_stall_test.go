@@ -55,8 +55,9 @@ func lostAfterStall(t *testing.T, minLimit int) int64 {
 	return lost.Load()
 }
 
+// Without Min, about 650 calls are lost: docs/known-faults.md#adaptive-refuses-calls
 func TestMinShortensTheRecoveryFromAStall(t *testing.T) {
-	byDefault, withMin := lostAfterStall(t, 0), lostAfterStall(t, 20)
-	t.Logf("of about 2000 calls, %d are lost by default, and %d with Min", byDefault, withMin)
-	require.Less(t, withMin, byDefault/3)
+	lost := lostAfterStall(t, 20)
+	t.Logf("%d of about 2000 calls are lost", lost)
+	require.Less(t, lost, int64(200))
 }

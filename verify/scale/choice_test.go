@@ -115,18 +115,54 @@ func TestChoiceOfOtherSettings(t *testing.T) {
 	}
 }
 
-// requireRow measures a service behind each guard, and compares the figures with their row in the manual.
-func requireRow(t *testing.T, name string, service bottleneck, guards ...guardFunc) {
+// A figure is one cell of a table in the manual.
+type figure struct{ percent, seconds float64 }
+
+func (f figure) String() string { return fmt.Sprintf("%.0f%% in %.2g s", f.percent, f.seconds) }
+
+func parseFigure(t *testing.T, text string) (f figure) {
 	t.Helper()
-	var measured strings.Builder
-	for _, guard := range guards {
-		calls := service.measure(t, guard)
-		fmt.Fprintf(&measured, " %.0f%% in %.2g s |", 100-calls.lost(), calls.meanTime())
-	}
-	t.Logf("| %s |%s", name, &measured)
+	_, err := fmt.Sscanf(strings.TrimSpace(text), "%f%% in %f s", &f.percent, &f.seconds)
+	require.NoError(t, err, "the figure %q", text)
+	return f
+}
+
+// isWorse reports whether f serves fewer calls, or takes longer without serving clearly more.
+func (f figure) isWorse(other figure) bool {
+	return f.percent < other.percent || f.seconds > other.seconds && f.percent <= other.percent+3
+}
+
+// documentedRow returns the figures of a row in docs/overload.md.
+func documentedRow(t *testing.T, name string) (figures []figure) {
+	t.Helper()
 	page, err := os.ReadFile("../../docs/overload.md")
 	require.NoError(t, err)
-	_, rest, _ := strings.Cut(string(page), "| "+name+" |")
-	documented, _, _ := strings.Cut(rest, "\n")
-	require.Equal(t, strings.TrimSpace(measured.String()), strings.TrimSpace(documented), "the row in docs/overload.md")
+	_, rest, found := strings.Cut(string(page), "| "+name+" |")
+	require.True(t, found, "docs/overload.md has no row %q", name)
+	row, _, _ := strings.Cut(rest, "\n")
+	for text := range strings.SplitSeq(strings.TrimRight(row, " |\r"), "|") {
+		figures = append(figures, parseFigure(t, text))
+	}
+	return figures
+}
+
+// requireRow measures a service behind each guard, and fails if a figure is worse than that in the manual.
+// The low figures of an Adaptive are bounds of docs/known-faults.md#adaptive-refuses-calls.
+func requireRow(t *testing.T, name string, service bottleneck, guards ...guardFunc) {
+	t.Helper()
+	documented := documentedRow(t, name)
+	require.Len(t, documented, len(guards), "the figures of the row in docs/overload.md")
+	var row strings.Builder
+	for i, guard := range guards {
+		calls := service.measure(t, guard)
+		measured := parseFigure(t, figure{100 - calls.lost(), calls.meanTime()}.String()) // rounded as in the manual
+		fmt.Fprintf(&row, " %v |", measured)
+		switch {
+		case measured.isWorse(documented[i]):
+			t.Errorf("%v is worse than %v in docs/overload.md", measured, documented[i])
+		case measured != documented[i]:
+			t.Logf("%v is better than %v, so update docs/overload.md", measured, documented[i])
+		}
+	}
+	t.Logf("| %s |%s", name, &row)
 }

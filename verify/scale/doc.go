@@ -7,14 +7,15 @@
 //
 // The oracle is the plainest alternative, such as round robin. A default is clearly worse if it loses half
 // as many calls again plus 3 points, or if its calls take half as long again. That fails the cell. The
-// functions whose names end in Limit list the regions that are exempt, each with its reason. A few
-// single cells have a fixed bound instead, each with its cause.
+// functions whose names end in Limit list the regions that are exempt, each with its reason. The
+// cells in pool_bounds_test.go have a fixed bound instead.
 //
 // One more test runs a fleet of pubsub workers that vanish during long jobs. No job may wait for long
 // beside an idle worker, except in its last delivery.
 //
-// The tests named Choice put guards in front of a service with a bottleneck. They fail unless the tables
-// of "Choose a guard" in docs/overload.md have their figures, and print the rows with -v.
+// The tests named Choice put guards in front of a service with a bottleneck. They fail if a figure is
+// worse than in the tables of "Choose a guard" in docs/overload.md. With -v, they print the rows, and
+// name each figure that has become better.
 //
 // The tests run a sample by default. The name of a cell selects it:
 //

@@ -140,8 +140,8 @@ func TestDefaultPolicyInGRPC(t *testing.T) {
 			"slow/open/stream/call=5s/timeout=none/rate=1/backends=3",
 		),
 		maxInFlight: 600,
-		limit:       poolLimit,
 	}.run(t, func(t *testing.T, c cell) {
+		c.maxLost = grpcPoolBounds[c.String()]
 		compare(t, c, runGRPC(t, c, nil), runGRPC(t, c, lb.RoundRobin{}), "round robin")
 	})
 }

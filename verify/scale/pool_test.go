@@ -12,32 +12,6 @@ import (
 	"github.com/parley-go/parley/lb"
 )
 
-// poolLimit returns why the default policy may be clearly worse than round robin in a cell, or "".
-func poolLimit(c cell) string {
-	switch {
-	case c.fault == flaky && c.call >= 5, c.fault == failing && c.call >= 600, c.fault == dead && c.call >= 600:
-		return "older calls that still succeed delay the ejection, and quick failures leave no calls in flight"
-	}
-	return ""
-}
-
-// In these cells, the default policy loses clearly more calls during the fault than round robin. The
-// values are the percentages that it may lose.
-var (
-	poolBounds = map[string]float64{
-		// It loses 4.4%. The policy sends the dead backend so few calls that the successes of its older
-		// ones interrupt each row of failures. So the ejection comes after 87 s instead of 2 s.
-		"dead/open/even/call=1m0s/timeout=none/rate=100/backends=3": 5,
-	}
-	checkedPoolBounds = map[string]float64{
-		// It loses 7.8%, by chance. A call that reaches the backend before the third failed check blocks one
-		// of four workers for the whole fault. That happens 7 times in the 20 seeds of the cell, and 3 times
-		// with round robin. In 300 seeds, both policies lose 6%.
-		"hang/workers/even/call=1ms/timeout=10m0s/rate=0.05/backends=3": 10,
-		"hang/workers/even/call=1ms/timeout=none/rate=0.05/backends=3":  10,
-	}
-)
-
 // newPool returns a balancer whose backends have their index as Data.
 func newPool(t *testing.T, config lb.Config, size int) *lb.Balancer {
 	backends := make([]lb.Backend, size)
@@ -135,7 +109,6 @@ func TestDefaultPolicyWithAChecker(t *testing.T) {
 			"slow/open/even/call=5s/timeout=none/rate=1/backends=3",
 			"dead/workers/stream/call=5s/timeout=none/rate=10/backends=3",
 		),
-		limit: poolLimit,
 	}.run(t, func(t *testing.T, c cell) {
 		c.maxLost = checkedPoolBounds[c.String()]
 		compare(t, c, runCheckedPool(t, c, nil), runCheckedPool(t, c, lb.RoundRobin{}), "round robin")
