@@ -153,24 +153,20 @@ func (c connection) save(ctx context.Context, id int, token lease.Token, changed
 func (f *fleet) start(names ...string) {
 	for _, name := range names {
 		t := f.Join(name)
-		f.startNode(t, connection{f, t})
+		n, err := newNode(t, connection{f, t}, slog.New(slog.DiscardHandler))
+		require.NoError(f.T(), err)
+		f.mu.Lock()
+		f.nodes = append(f.nodes, n)
+		f.mu.Unlock()
+		ctx, cancel := context.WithCancel(t.Context())
+		f.stops[name] = cancel
+		f.running.Go(func() {
+			defer t.Close()
+			assert.NoError(f.T(), n.run(ctx, "voter"))
+		})
+		f.balancer.add(name, n.do)
 	}
 	time.Sleep(time.Second)
-}
-
-func (f *fleet) startNode(t *sim.Transport, db database) {
-	n, err := newNode(t, db, slog.New(slog.DiscardHandler))
-	require.NoError(f.T(), err)
-	f.mu.Lock()
-	f.nodes = append(f.nodes, n)
-	f.mu.Unlock()
-	ctx, cancel := context.WithCancel(t.Context())
-	f.stops[t.Local()] = cancel
-	f.running.Go(func() {
-		defer t.Close()
-		assert.NoError(f.T(), n.run(ctx, "voter"))
-	})
-	f.balancer.add(t.Local(), n.do)
 }
 
 // stop stops nodes gracefully and at once, and returns a second later.
