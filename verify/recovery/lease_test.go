@@ -25,8 +25,12 @@ func onLeaseMember(newCall leaseCall) program {
 	return func(n *node) call { return newCall(startLeases(n)) }
 }
 
+func connectLeases(n *node) *lease.Leases {
+	return closeAtStop(n, must(lease.Connect(n.listen(), voters...)))
+}
+
 func onLeaseClient(newCall leaseCall) program {
-	return func(n *node) call { return newCall(closeAtStop(n, must(lease.Connect(n.listen(), voters...)))) }
+	return func(n *node) call { return newCall(connectLeases(n)) }
 }
 
 func release(held *lease.Lease, err error) error {

@@ -60,6 +60,7 @@ var rows = []row{
 	{name: "lease.List", near: 200, far: 84, fault: cut, server: leaseMember, client: onLeaseClient(listLeases)},
 	{name: "lease.Revoke", near: 50, far: 30, fault: cut, server: leaseMember, client: onLeaseClient(revoke)},
 	{name: "lease.Once", near: 50, far: 30, fault: cut, server: leaseMember, client: onLeaseClient(once)},
+	{name: "admin.Leases", near: 200, far: 20, fault: cut, server: leaseMember, client: adminLeases},
 
 	{name: "quorum.Store.Put", near: 200, far: 100, fault: stalledDisks, server: storePut(manyKeys)},
 	{name: "quorum.Store.Put-hot", near: 200, far: 100, fault: stalledDisks, server: storePut(hotKey)},
