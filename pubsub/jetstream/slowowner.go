@@ -65,7 +65,7 @@ func (m *member) replaceSlowOwners(ctx context.Context) {
 		reason, slow := m.isSlow(ctx, p.owner)
 		replace := p.count(slow)
 		if replace {
-			m.gone.Store(&formerOwner{p.owner, reason})
+			m.gone.Store(&formerOwner{id: p.owner, reason: reason, isSlow: true})
 		}
 	}
 }
