@@ -35,9 +35,11 @@ type monitor struct {
 }
 
 // record calls run in virtual time, and returns the monitor with the series of that time.
-func record(t *testing.T, run func(m *monitor)) (m *monitor) {
+func record(t *testing.T, run func(m *monitor)) *monitor { return recordSeed(t, 0, run) }
+
+func recordSeed(t *testing.T, seed uint64, run func(m *monitor)) (m *monitor) {
 	needPromtool(t)
-	sim.Run(t, sim.Config{Limit: day}, func(w *sim.World) {
+	sim.Run(t, sim.Config{Seed: seed, Limit: day}, func(w *sim.World) {
 		ctx, cancel := context.WithCancel(w.T().Context())
 		m = &monitor{World: w, ctx: ctx, targets: map[string]*prometheus.Registry{}, series: map[string]map[int]float64{}}
 		defer m.tasks.Wait()
