@@ -7,9 +7,10 @@
 //
 //   - A node that passes its probe serves writes, reads and leases.
 //   - No lease has two holders.
-//   - A member has no quorum if a node with a quorum has removed it, apart from the time to notice that.
+//   - A member has no quorum if a node with a quorum has removed it. It may need 10 s to notice that, and
+//     a further minute if it gets no message at all.
 //   - A ready cache returns nothing that is older than a successful Invalidate on a ready node, apart from
-//     the same time.
+//     one period of 10 s.
 //   - All heals when the links return.
 //
 // Both tests run a sample by default. With -v, they end with the number of runs that broke each rule:
