@@ -26,7 +26,7 @@ func TestCaches(t *testing.T) {
 			n.keepReading(r, db)
 			n.keepWriting(r, db)
 		}
-		r.watchQuorums(clusters)
+		r.watchQuorums(clusters, r.pattern)
 		r.breakLinks()
 
 		r.checkMembersHaveHealed(clusters)

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -53,6 +54,8 @@ type run struct {
 	ctx     context.Context
 	cancel  context.CancelFunc
 	tasks   sync.WaitGroup
+
+	requests atomic.Int64 // gives each request its own lease
 
 	mu         sync.Mutex
 	violations map[rule]string // the first of each rule

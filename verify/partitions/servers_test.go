@@ -31,7 +31,7 @@ func TestServers(t *testing.T) {
 			r.repeat(2*time.Second, func() { r.checkReadyServes(place, s) })
 			r.repeat(time.Second, func() { holders.holdLease(r, place, s.Leases) })
 		}
-		r.watchQuorums(clusters)
+		r.watchQuorums(clusters, r.pattern.twoWay())
 		r.breakLinks()
 
 		r.checkMembersHaveHealed(clusters)
@@ -94,7 +94,7 @@ func (r *run) serve(s *server.Server) error {
 	if err := s.Node.Barrier(ctx); err != nil {
 		return fmt.Errorf("read: %w", err)
 	}
-	l, err := s.Leases.TryAcquire(ctx, fmt.Sprint(s.Node.Status().Node, "/", r.Elapsed()))
+	l, err := s.Leases.TryAcquire(ctx, fmt.Sprint("request/", r.requests.Add(1)))
 	if err != nil {
 		return fmt.Errorf("lease: %w", err)
 	}
