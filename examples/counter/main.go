@@ -3,7 +3,9 @@
 //	go -C examples run ./counter  # starts three servers, adds one, and kills two
 //
 // To run the servers yourself, create their keys. Then start each with its address, the address of
-// its HTTP API, and the list of initial servers. Start those that join later without the list:
+// its HTTP API, and the list of initial servers. The list is only for the first start, because servers
+// that have it and have lost their data start a new, empty group. Leave it out at every later start,
+// and for servers that join later:
 //
 //	counter keys 10.0.0.1:7000 10.0.0.2:7000 10.0.0.3:7000 10.0.0.4:7000
 //	counter serve 10.0.0.1:7000 10.0.0.1:80 10.0.0.1:7000 10.0.0.2:7000 10.0.0.3:7000

@@ -27,7 +27,7 @@ type node struct {
 	server      *server.Server
 	logger      *slog.Logger
 	state       *store
-	firstVoters []string // of the cluster, sorted; empty once the flag is removed
+	firstVoters []string // of the cluster, sorted; empty after the first start
 
 	layout atomic.Pointer[layout] // nil until placed is closed
 	placed chan struct{}
