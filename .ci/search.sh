@@ -62,6 +62,7 @@ step_long() {
 	FUZZ_GUIDED=1 FUZZRUNS=${FUZZRUNS:-200000} step_fuzz
 	with_more_memory go -C verify test -count=1 -timeout 1h ./stack -all
 	go -C verify test -count=1 -timeout 2h ./scale -all
+	with_more_memory go -C verify test -count=1 -timeout 2h ./recovery -grid
 	with_more_memory go test -count=1 -timeout 1h ./pbft/internal/core -exhaustive
 	go test -count=1 -timeout 1h ./server -run AcrossRestarts -long
 	go test -count=1 ./admin -run '^TestStatusOfManyGroups$' -groups 1500
@@ -82,7 +83,7 @@ step_long() {
 	need pg_ctlcluster postgresql
 	need curl curl
 	go -C verify test -count=1 -timeout 1h ./shop -long
-	go -C verify test -count=1 ./databases -run SynchronousStandby -long
+	go -C verify test -count=1 ./databases -run 'SynchronousStandby|^TestRecipesWorkAgainAfterAFailover$' -long
 }
 
 # The table of verify/ageing at ten times the ages of its sample, and the adapters. Kafka is aged in the
