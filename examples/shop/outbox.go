@@ -30,7 +30,7 @@ type event struct {
 func (s *shop) relay(ctx context.Context) (found bool, err error) {
 	// With this mode, the server plans the query each time. It would otherwise keep the plan for an
 	// empty outbox, whose time grows with the square of the number of events.
-	const planEachTime = pgx.QueryExecModeCacheDescribe
+	const planEachTime = pgx.QueryExecModeExec
 	rows, _ := s.db.Query(ctx, `
 		UPDATE outbox SET due = now() + interval '10 s' WHERE id = ANY (ARRAY (
 			SELECT id FROM outbox o

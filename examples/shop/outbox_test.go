@@ -122,3 +122,23 @@ func TestPruneKeepsTheIDsOfEventsThatCanComeAgain(t *testing.T) {
 	assert.Equal(t, 2, f.count("handled"))
 	assert.Equal(t, 1, f.count("handled JOIN outbox ON id = event"))
 }
+
+// Users of a pooler turn off the caches of pgx in the URL.
+func TestRelayWorksWithEachModeOfTheURL(t *testing.T) {
+	needPostgres(t)
+	for _, parameters := range []string{
+		"default_query_exec_mode=exec",
+		"default_query_exec_mode=simple_protocol",
+		"default_query_exec_mode=exec&statement_cache_capacity=0&description_cache_capacity=0",
+		"default_query_exec_mode=simple_protocol&statement_cache_capacity=0&description_cache_capacity=0",
+	} {
+		t.Run(parameters, func(t *testing.T) {
+			t.Setenv("PARLEY_POSTGRES", os.Getenv("PARLEY_POSTGRES")+"&"+parameters)
+			f := newFixture(t)
+			f.exec("INSERT INTO outbox (key, kind) VALUES ('a', 'placed')")
+			f.step(f.relay)
+			assert.Zero(t, f.count("outbox"))
+			assert.Equal(t, 1, f.count("history"))
+		})
+	}
+}
