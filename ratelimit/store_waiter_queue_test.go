@@ -118,3 +118,19 @@ func TestDistantStoreGivesItsWholeLimit(t *testing.T) {
 		require.InDelta(t, 5000, passed.Load(), 300)
 	})
 }
+
+func TestCallerThatCancelsItsSleepLeavesTheOthersInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := ratelimit.NewWaiter(newRemoteBucket(t, ratelimit.Per(1, time.Second), 1, ms), "k", 0)
+		require.NoError(t, w.Wait(t.Context()))
+		var callers sync.WaitGroup
+		errs := make([]error, 3)
+		for i, ctx := range []context.Context{cancelledAfter(t, 500*ms), cancelledAfter(t, 1500*ms), t.Context()} {
+			callers.Go(func() { errs[i] = w.Wait(ctx) })
+			time.Sleep(10 * ms)
+		}
+		callers.Wait()
+		require.ErrorIs(t, errs[0], context.Canceled)
+		require.Equal(t, []error{nil, nil}, errs[1:])
+	})
+}
