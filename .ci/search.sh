@@ -63,6 +63,9 @@ step_long() {
 	with_more_memory go -C verify test -count=1 -timeout 1h ./stack -all
 	go -C verify test -count=1 -timeout 2h ./scale -all
 	with_more_memory go -C verify test -count=1 -timeout 2h ./recovery -grid
+	with_more_memory go -C verify test -count=1 -timeout 1h ./partitions -all
+	need_promtool
+	SIM_SEEDS=20 go -C metrics/prometheus test -count=1 -timeout 1h -run 'SlowLeaderIsNamed|SlowFollower|OneStall' .
 	with_more_memory go test -count=1 -timeout 1h ./pbft/internal/core -exhaustive
 	go test -count=1 -timeout 1h ./server -run AcrossRestarts -long
 	go test -count=1 ./admin -run '^TestStatusOfManyGroups$' -groups 1500
