@@ -18,6 +18,8 @@ func (n *Node) startSlowChecks(ctx context.Context, m Membership) (stop func() m
 		return func() map[string]bool { return nil }
 	}
 	ctx, cancel := context.WithCancel(ctx)
+	// The read of a probe takes two round trips. A healthy far group has a third of an election timeout.
+	limit := max(timeout/2, n.config.Election*2/5)
 	var mu sync.Mutex
 	slow := map[string]bool{}
 	var checks sync.WaitGroup
@@ -26,7 +28,7 @@ func (n *Node) startSlowChecks(ctx context.Context, m Membership) (stop func() m
 			continue
 		}
 		checks.Go(func() {
-			isSlow := n.local.answersLate(ctx, name, timeout/2) // the read of a probe takes two round trips
+			isSlow := n.local.answersLate(ctx, name, limit)
 			mu.Lock()
 			defer mu.Unlock()
 			slow[name] = isSlow

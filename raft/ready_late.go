@@ -61,7 +61,7 @@ func (n *Node) runProbe(ctx context.Context, check func(context.Context) error) 
 	deadline, _ := ctx.Deadline()
 	timeout := time.Until(deadline)
 	err := check(ctx)
-	if !errors.Is(err, context.DeadlineExceeded) || timeout < n.config.Election/2 { // a healthy round trip may take that long
+	if !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	if leader := n.local.view().leader; leader != "" && leader != n.name && !n.local.waitsForOwnWork() {

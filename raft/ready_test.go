@@ -28,6 +28,7 @@ func (m *costlyMachine) Apply(commands []raft.Command) error {
 // A busyGroup has the voters a, b and c, and a leads it. A command takes 100 ms.
 type busyGroup struct {
 	*sim.World
+	election time.Duration
 	t        *testing.T
 	ctx      context.Context
 	clients  sync.WaitGroup
@@ -37,10 +38,14 @@ type busyGroup struct {
 }
 
 func runBusyGroup(t *testing.T, f func(t *testing.T, g *busyGroup)) {
+	runBusyGroupWith(t, raft.DefaultElection, f)
+}
+
+func runBusyGroupWith(t *testing.T, election time.Duration, f func(t *testing.T, g *busyGroup)) {
 	sim.Run(t, sim.Config{Faults: sim.Faults{Delay: sim.Constant(3 * time.Millisecond)}}, func(w *sim.World) {
 		ctx, cancel := context.WithTimeout(w.T().Context(), 10*time.Minute)
 		g := &busyGroup{
-			World: w, t: w.T(), ctx: ctx,
+			World: w, t: w.T(), ctx: ctx, election: election,
 			nodes: map[string]*raft.Node{}, machines: map[string]*costlyMachine{}, storages: map[string]raft.Storage{},
 		}
 		defer func() {
@@ -65,7 +70,7 @@ func (g *busyGroup) start(transport *sim.Transport) {
 	name := transport.Local()
 	g.machines[name] = &costlyMachine{}
 	g.machines[name].cost.Store(int64(100 * time.Millisecond))
-	node, err := raft.Start(raft.Config{Transport: transport, Storage: g.storages[name], StateMachine: g.machines[name], Voters: abc})
+	node, err := raft.Start(raft.Config{Transport: transport, Storage: g.storages[name], StateMachine: g.machines[name], Voters: abc, Election: g.election})
 	require.NoError(g.t, err)
 	g.nodes[name] = node
 }
