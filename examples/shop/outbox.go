@@ -17,7 +17,7 @@ const maxFailures = 13
 
 type event struct {
 	ID, Key, Kind string
-	ServerStart   time.Time // identifies the server from which the relay has read the event
+	ServerStart   string // identifies the server from which the relay has read the event
 }
 
 // relay delivers a batch of events, each at least once. All replicas run it, without a leader.
@@ -36,7 +36,7 @@ func (s *shop) relay(ctx context.Context) (found bool, err error) {
 			SELECT id FROM outbox o
 			WHERE due <= now() AND seq = (SELECT min(seq) FROM outbox WHERE key = o.key)
 			ORDER BY due LIMIT 50 FOR UPDATE SKIP LOCKED))
-		RETURNING id::text, key, kind, pg_postmaster_start_time() AS server_start`, planEachTime)
+		RETURNING id::text, key, kind, extract(epoch FROM pg_postmaster_start_time())::text AS server_start`, planEachTime)
 	events, err := pgx.CollectRows(rows, pgx.RowToStructByName[event])
 	if err != nil || len(events) == 0 {
 		return false, err
@@ -54,7 +54,7 @@ func (s *shop) relay(ctx context.Context) (found bool, err error) {
 	}
 	failure := g.Wait()
 	// After a failover the events stay, because the new server may lack their effects.
-	const remove = `DELETE FROM outbox WHERE id = ANY ($1::uuid[]) AND pg_postmaster_start_time() = $2`
+	const remove = `DELETE FROM outbox WHERE id = ANY ($1::uuid[]) AND extract(epoch FROM pg_postmaster_start_time())::text = $2`
 	_, err = s.db.Exec(ctx, remove, delivered, events[0].ServerStart)
 	return true, errors.Join(failure, err)
 }

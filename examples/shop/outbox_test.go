@@ -123,10 +123,11 @@ func TestPruneKeepsTheIDsOfEventsThatCanComeAgain(t *testing.T) {
 	assert.Equal(t, 1, f.count("handled JOIN outbox ON id = event"))
 }
 
-// Users of a pooler turn off the caches of pgx in the URL.
-func TestRelayWorksWithEachModeOfTheURL(t *testing.T) {
+// Users of a pooler turn off the caches of pgx, and a server can have its own format of times.
+func TestRelayWorksWithOtherSettingsInTheURL(t *testing.T) {
 	needPostgres(t)
 	for _, parameters := range []string{
+		"datestyle=German",
 		"default_query_exec_mode=exec",
 		"default_query_exec_mode=simple_protocol",
 		"default_query_exec_mode=exec&statement_cache_capacity=0&description_cache_capacity=0",
