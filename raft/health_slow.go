@@ -19,7 +19,9 @@ func (n *Node) startSlowChecks(ctx context.Context, m Membership) (stop func() m
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	// The read of a probe takes two round trips. A healthy far group has a third of an election timeout.
-	limit := max(timeout/2, n.config.Election*2/5)
+	// But no probe can pass if one round trip takes three quarters of its time.
+	usual := min(n.config.Election*2/5, timeout*3/4)
+	limit := max(timeout/2, usual)
 	var mu sync.Mutex
 	slow := map[string]bool{}
 	var checks sync.WaitGroup

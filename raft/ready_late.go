@@ -61,7 +61,8 @@ func (n *Node) runProbe(ctx context.Context, check func(context.Context) error) 
 	deadline, _ := ctx.Deadline()
 	timeout := time.Until(deadline)
 	err := check(ctx)
-	if !errors.Is(err, context.DeadlineExceeded) {
+	hadTime := timeout >= min(n.config.Election, DefaultElection)/2 // a healthy round trip may take that long
+	if !hadTime || !errors.Is(err, context.DeadlineExceeded) {
 		return err
 	}
 	if leader := n.local.view().leader; leader != "" && leader != n.name && !n.local.waitsForOwnWork() {
