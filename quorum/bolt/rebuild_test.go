@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var childPath = flag.String("bolt.child", "", "the `file` that the child process of TestARebuildSurvivesAKill opens")
+var childPath = flag.String("bolt.child", "", "the `file` that the child process of a test opens")
 
 func TestARebuildSurvivesAKill(t *testing.T) {
 	if *childPath != "" {
