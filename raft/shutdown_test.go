@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -189,5 +190,36 @@ func TestLeaderDoesNotHandOverToAVoterThatStops(t *testing.T) {
 		d.Wait()
 		require.ErrorContains(t, d.nodes["a"].TransferLeadership(d.ctx, ""), "no other voter is connected and can take over")
 		require.Equal(t, raft.Leader, d.nodes["a"].Status().Role)
+	})
+}
+
+// The machine of the leader is switched off after Shutdown. The commands that a learner still sends there
+// have an uncertain outcome, so it must learn of the next leader before that one's first commit.
+func TestLearnerTurnsToTheNextLeaderAfterShutdown(t *testing.T) {
+	network := sim.Config{Seed: 1, Faults: sim.Faults{Delay: sim.Constant(10 * time.Millisecond)}}
+	simulate(t, network, raft.Config{Voters: abc, Learners: []string{"d"}}, func(t *testing.T, s *simulatedGroup) {
+		s.start("a", "b", "c", "d")
+		ctx, cancel := timeout(s, time.Minute)
+		defer cancel()
+		learner := s.nodes["d"]
+		require.NoError(t, learner.Ready(ctx))
+		s.pass(2 * time.Second)
+		old := learner.Status().Leader
+		require.NoError(t, s.nodes[old].Shutdown(ctx))
+		s.Cut("d", old)
+		s.Crash(old)
+
+		var failed atomic.Int64
+		var callers sync.WaitGroup
+		for range 100 {
+			callers.Go(func() {
+				if _, err := learner.Propose(ctx, []byte("x")); err != nil {
+					failed.Add(1)
+				}
+			})
+			s.pass(time.Millisecond)
+		}
+		callers.Wait()
+		require.LessOrEqual(t, failed.Load(), int64(25), "only the commands of about one round trip may fail")
 	})
 }

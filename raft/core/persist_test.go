@@ -29,3 +29,29 @@ func TestHeartbeatSavesCommitIndex(t *testing.T) {
 	_, ok = c.NextBatch()
 	require.False(t, ok, "noted once")
 }
+
+// The commit of a command costs no sync, and that of a new disk costs one.
+func TestOnlyTheCommitOfARegistryIsSynced(t *testing.T) {
+	s := newScript(t)
+	s.doAll("new a b c\nelect a\nrun 1s\ndisk b manual")
+	countCommitSyncs := func() (syncs int) {
+		b := s.node("b")
+		for range 10 {
+			s.do("run 100ms")
+			for b.writing != nil {
+				if len(b.writing.Entries) == 0 && !b.writing.Lazy {
+					syncs++
+				}
+				s.do("save b")
+			}
+		}
+		require.Equal(t, s.core("a").LastIndex(), b.disk.Hard.Commit)
+		return syncs
+	}
+	s.do("propose a x")
+	require.Zero(t, countCommitSyncs())
+	s.do("wipe c")
+	require.Equal(t, 1, countCommitSyncs())
+	s.do("propose a y")
+	require.Zero(t, countCommitSyncs())
+}

@@ -23,6 +23,7 @@ type script struct {
 	nodes        map[string]*scriptNode
 	inTransit    []Message // messages, in the order in which they were sent
 	disconnected map[string]bool
+	lose         func(m *Message) bool // if not nil, it chooses messages that are lost
 	changesOnly  bool
 	trace        strings.Builder
 	line         string // the present command
@@ -195,6 +196,9 @@ func (s *script) send(a *scriptNode, m Message) {
 		if term, held := a.core.log.term(m.Index); held {
 			require.True(s.t, a.holds(m.Index, term), "%s acknowledged entry %d/%d, which it has not saved", a.name, m.Index, term)
 		}
+	}
+	if s.lose != nil && s.lose(&m) {
+		return
 	}
 	if s.nodes[m.To] != nil && !s.disconnected[m.From+">"+m.To] {
 		s.inTransit = append(s.inTransit, m)
