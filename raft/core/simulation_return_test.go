@@ -69,6 +69,7 @@ func (w *simWorld) mayStartMajorityWithWrongDisks(l *simNode, majority []*simNod
 }
 
 // returnRealDisks gives back each real disk whose successor is in no committed registry.
+// A later return could lose a command: docs/known-faults.md#raft-loses-a-command-with-lost-disks
 func (w *simWorld) returnRealDisks() {
 	for _, start := range w.wrongStarts {
 		n := start.node

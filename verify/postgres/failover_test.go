@@ -24,7 +24,8 @@ func TestStoreServesAgainAfterAFailover(t *testing.T) {
 	t.Parallel()
 	writable := pgtest.Advised(t, packageComment, "target_session_attrs")
 	pgtest.RunTogether(t, map[string]func(*testing.T){
-		// The URL has no connect_timeout, and lib/pq would keep its connections.
+		// The URL has no connect_timeout, and lib/pq would keep its connections:
+		// docs/known-faults.md#libpq-stays-on-a-frozen-primary
 		"frozen primary":    func(t *testing.T) { testFailover(t, (*pgtest.Pair).FreezePrimary, "", "pgx") },
 		"demoted primary":   func(t *testing.T) { testFailover(t, (*pgtest.Pair).DemotePrimary, writable, drivers...) },
 		"silent first host": testSilentFirstHost,

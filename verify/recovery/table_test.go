@@ -116,6 +116,7 @@ type setting struct {
 func (s setting) String() string { return fmt.Sprintf("%s,%v,%v", s.arrivals, s.link, s.timeout) }
 
 // settings have each pair of values. The first is that of a run without -grid.
+// Much shorter timeouts may not recover: docs/known-faults.md#short-timeouts-keep-a-session-closed
 var settings = []setting{
 	{paced, farLink, time.Second},
 	{paced, farLink, 5 * time.Second},

@@ -125,6 +125,7 @@ func TestPBFTSaysWhyItReplacesASlowPrimary(t *testing.T) {
 
 // Unlike pbft, raft does not hand over by itself, even if each command takes seconds. On the
 // narrowest of these links, a late heartbeat can still cause an election.
+// So the callers wait for 15 s: docs/known-faults.md#slow-leader
 func TestDrawnSlowLeaderServesCallersThatWait(t *testing.T) {
 	for _, seed := range sparseSeeds(t) {
 		s := drawSlowUplink(seed, 2)
@@ -144,6 +145,7 @@ func TestDrawnSlowLeaderServesCallersThatWait(t *testing.T) {
 	}
 }
 
+// The recovery needs an operator, who moves the leadership: docs/known-faults.md#slow-leader
 func TestDrawnSlowLeader(t *testing.T) {
 	for _, seed := range sparseSeeds(t) {
 		s := drawSlowUplink(seed, 2)
