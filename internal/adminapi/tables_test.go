@@ -2,6 +2,7 @@ package adminapi
 
 import (
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -17,4 +18,28 @@ func TestStateOfAFailedMemberNamesTheCause(t *testing.T) {
 	rows := Raft{Members: []RaftMember{{State: failure}, {State: "it does not answer: timeout"}}}.table().Rows
 	require.Equal(t, failure, rows[0].Cells[2].Text)
 	require.Equal(t, "it does not answer", rows[1].Cells[2].Text)
+}
+
+func TestSummaryOfAClusterCountsTheFailedMembers(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		size   int
+		states []string
+		want   string
+	}{
+		{"no failure", 3, []string{Suspected, Alive, Alive}, "This node sees 3 of 3 members."},
+		{"missing members without a row", 3, []string{Alive}, "This node sees 1 of 3 members."},
+		{"failure that counts for the quorum", 3, []string{Failed, Alive, Alive}, "This node sees 2 of 3 members. 1 has failed."},
+		{"failure that no longer counts for the quorum", 2, []string{Failed, Alive, Alive}, "This node sees 2 of 3 members. 1 has failed."},
+		{"two failures", 2, []string{Failed, Failed, Alive}, "This node sees 1 of 3 members. 2 have failed."},
+		{"failure and missing members without a row", 5, []string{Failed, Alive}, "This node sees 1 of 5 members. 1 has failed."},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			g := Gossip{Size: c.size}
+			for _, state := range c.states {
+				g.Members = append(g.Members, GossipMember{State: state})
+			}
+			require.Equal(t, c.want, g.table(time.Time{}).Summary)
+		})
+	}
 }
