@@ -105,15 +105,6 @@ func TestLearnerOfALeaderThatCannotCommit(t *testing.T) {
 		}
 		s.doAll("run 10s\nexpect role b leader")
 	})
-	t.Run("is not called stuck", func(t *testing.T) {
-		s, _ := startLeaderThatCannotCommit(t, false)
-		s.do("run 4s")
-		s.lose = func(m *Message) bool { return isAppendToC(m) || m.To == "d" }
-		s.do("run 400ms")
-		s.lose = isAppendToC
-		s.doAll("run 10s\nexpect role b leader")
-		require.Less(t, s.core("b").peer("d").withoutProgress.elapsed(s.now), s.config.Election)
-	})
 	t.Run("gets the rest with the first commit", func(t *testing.T) {
 		s, committed := startLeaderThatCannotCommit(t, false)
 		s.lose = nil
@@ -123,6 +114,27 @@ func TestLearnerOfALeaderThatCannotCommit(t *testing.T) {
 		}
 		require.Equal(t, s.core("b").LastIndex(), s.core("d").LastIndex())
 	})
+}
+
+// The leader cannot commit, because c needs a snapshot. The learner has all that it may get, and misses
+// a few heartbeats once.
+func TestHeldBackLearnerIsNotCalledStuck(t *testing.T) {
+	s := newScript(t)
+	s.config.Confirmations = true
+	s.doAll("new a b c | d\nelect a\nrun 1s")
+	s.lose = isAppendToC
+	s.doAll("propose a x\nrun 1s\ncrash a")
+	committed := itoa(s.core("b").CommitIndex())
+	s.do("snapshot b " + committed)
+	s.do("compact b " + committed)
+	s.lose = nil
+	electB(s)
+	s.do("run 4s")
+	s.lose = func(m *Message) bool { return m.Kind == MsgHeartbeat && m.To == "d" }
+	s.do("run 400ms")
+	s.lose = nil
+	s.doAll("run 1400ms\nexpect role b leader")
+	require.Contains(t, s.core("b").StuckReason(), "need a snapshot: a, c")
 }
 
 // The leader fails before it has committed the removal of d. The next one has to tell d.
