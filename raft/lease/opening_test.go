@@ -90,6 +90,7 @@ func TestWaitingCallsShareOneSession(t *testing.T) {
 	})
 }
 
+// The calls need a timeout: docs/known-faults.md#hanging-function-delays-a-recovery
 func TestHangingCheckEndsWithTheCallThatOpensTheSession(t *testing.T) {
 	withFarClient(t, func(t *testing.T, w *world, _ *Leases) {
 		l := w.of("c")
