@@ -64,7 +64,9 @@ func (w *simWorld) grow() {
 
 // startsOnceWithout reports whether the group starts exactly once although nodes lose their disks.
 // Before the first commit, another voter must have the first state. Afterwards, the first voters
-// that have no entry must be too few to elect a first leader, unless there is only one first voter.
+// that lack its first entry must be too few to elect a first leader, unless there is only one first voter.
+// The entry of another first leader does not count, because a node drops it when it hears from the group.
+// See docs/known-faults.md#second-cluster.
 func (w *simWorld) startsOnceWithout(lost ...*simNode) bool {
 	voters := w.first.Membership.Voters
 	isLost := func(name string) bool { return slices.Contains(lost, w.byName(name)) }
@@ -73,9 +75,9 @@ func (w *simWorld) startsOnceWithout(lost ...*simNode) bool {
 			return !isLost(name) && w.byName(name).disk().snap.Index == w.first.Index
 		})
 	}
-	empty := 0
+	empty, index := 0, w.first.Index+1
 	for _, name := range voters {
-		if d := w.byName(name).disk(); isLost(name) || max(d.last(), d.snap.Index) <= w.first.Index {
+		if isLost(name) || !w.byName(name).disk().holds(index, w.history.entries.at(index).term) {
 			empty++
 		}
 	}
