@@ -157,10 +157,11 @@ func (q *queue) restartLog() {
 		q.startAll()
 		return
 	}
+	stoppedServing := time.Now()
 	q.stopLog()
 	time.Sleep(oneOf(q.random, 0, time.Second, 3*time.Second))
 	q.startLog()
-	q.model.reportFailuresSince(q.closedAt.Add(-q.trip))
+	q.model.reportFailuresSince(stoppedServing.Add(-q.trip))
 	time.Sleep(lateDelivery) // until the consumers have connected again
 }
 

@@ -84,13 +84,22 @@ type fleet struct {
 	limiters map[string]*shared.Limiter
 	stop     map[string]func()
 
-	mu     sync.Mutex
-	model  bucket // has given the tokens of all allowed calls
-	denied int
+	mu      sync.Mutex
+	model   bucket // has given the tokens of all allowed calls
+	given   int    // the sum of these tokens
+	denied  int
+	denials map[string]denial // by node
+}
+
+// A denial is the time for which a node may deny calls without asking the owner.
+type denial struct {
+	until       time.Time
+	givenBefore int // fleet.given at its start
 }
 
 func startFleet(w world) *fleet {
 	f := &fleet{world: w, model: drawBucket(w.random), limiters: map[string]*shared.Limiter{}, stop: map[string]func(){}}
+	f.denials = map[string]denial{}
 	for i := range between(w.random, 2, 12) {
 		f.names = append(f.names, fmt.Sprint("n", i))
 	}
@@ -135,6 +144,9 @@ func (f *fleet) restartOwner() {
 
 // take makes a call, and checks what holds even while other nodes have leases.
 func (f *fleet) take(node string, n int) ratelimit.Decision {
+	f.mu.Lock()
+	givenBefore := f.given
+	f.mu.Unlock()
 	d, err := f.limiters[node].Take(f.T().Context(), user, n)
 	assert.NoError(f.T(), err)
 	retryAt := time.Now().Add(d.RetryAfter)
@@ -145,10 +157,12 @@ func (f *fleet) take(node string, n int) ratelimit.Decision {
 	defer f.mu.Unlock()
 	if d.Allowed {
 		f.model.take(n)
+		f.given += n
 		assert.Greater(f.T(), f.model.tokens(), -rounding, "tokens after an allowed call")
 		return d
 	}
 	f.denied++
+	f.recordDenial(node, denial{retryAt, givenBefore})
 	assert.Positive(f.T(), d.RetryAfter)
 	// Tokens that other nodes hold can add one lease to the wait.
 	if most := f.model.wait(n) + lateRefill + tokenLease; time.Until(retryAt) > most {
@@ -157,7 +171,27 @@ func (f *fleet) take(node string, n int) ratelimit.Decision {
 	return d
 }
 
-// checkAtRest makes a call when no node has a lease. The decision must then be that of the model.
+// recordDenial begins or prolongs the denial of a node. The caller holds mu.
+func (f *fleet) recordDenial(node string, next denial) {
+	last := f.denials[node]
+	if time.Now().Before(last.until) {
+		next.givenBefore = last.givenBefore
+	}
+	if next.until.After(last.until) {
+		f.denials[node] = next
+	}
+}
+
+// givenDuringDenial returns the tokens of which a node may not know, unless it asks the owner.
+func (f *fleet) givenDuringDenial(node string) int {
+	if last := f.denials[node]; time.Now().Before(last.until) {
+		return f.given - last.givenBefore
+	}
+	return 0
+}
+
+// checkAtRest makes a call when no node has a lease. The decision must then be that of the model. As Take
+// says, a node that repeats a denial does not count the tokens that others have taken since in RetryAfter.
 func (f *fleet) checkAtRest(n int) {
 	t := f.T()
 	time.Sleep(rest)
@@ -166,7 +200,11 @@ func (f *fleet) checkAtRest(n int) {
 	wait := before.wait(n)
 	node := oneOf(f.random, f.names...)
 	f.note("take %d of %.1f tokens on %s", n, before.tokens(), node)
+	unknown, requests := f.givenDuringDenial(node), f.limiters[node].Stats().Requests
 	d := f.take(node, n)
+	if f.limiters[node].Stats().Requests > requests {
+		unknown = 0
+	}
 	most := before.tokens() + rounding
 	if d.Allowed {
 		requireBetween(t, "Remaining", d.Remaining, int(fewest)-n, int(most)-n)
@@ -174,8 +212,8 @@ func (f *fleet) checkAtRest(n int) {
 	}
 	require.Less(t, fewest, float64(n), "tokens at a denial")
 	requireBetween(t, "Remaining", d.Remaining, int(fewest), int(most))
-	requireBetween(t, "RetryAfter", d.RetryAfter, wait-f.trip, wait+lateRefill+f.trip)
-	if d.RetryAfter < time.Minute { // Idle nodes need processor time too.
+	requireBetween(t, "RetryAfter", d.RetryAfter, before.wait(n-unknown)-f.trip, wait+lateRefill+f.trip)
+	if d.RetryAfter >= wait-f.trip && d.RetryAfter < time.Minute { // Idle nodes need processor time too.
 		time.Sleep(d.RetryAfter)
 		require.True(t, f.take(node, n).Allowed, "the call after RetryAfter")
 	}
