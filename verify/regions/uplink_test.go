@@ -145,7 +145,8 @@ func TestDrawnSlowLeaderServesCallersThatWait(t *testing.T) {
 	}
 }
 
-// The recovery needs an operator, who moves the leadership: docs/known-faults.md#slow-leader
+// The cluster recovers only after an operator has moved the leadership.
+// See docs/known-faults.md#slow-leader
 func TestDrawnSlowLeader(t *testing.T) {
 	for _, seed := range sparseSeeds(t) {
 		s := drawSlowUplink(seed, 2)
