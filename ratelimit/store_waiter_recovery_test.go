@@ -7,7 +7,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/ratelimit"
@@ -67,18 +66,29 @@ func TestCallerWithoutADeadlineDelaysNoRecovery(t *testing.T) {
 	}
 }
 
-func TestMaxWaitEndsACallThatPassesTheOthers(t *testing.T) {
+// A serialStore has one connection.
+type serialStore struct {
+	ratelimit.Store
+	connection chan struct{}
+}
+
+func (s serialStore) Take(ctx context.Context, key string, n int) (ratelimit.Decision, error) {
+	select {
+	case s.connection <- struct{}{}:
+		defer func() { <-s.connection }()
+		return s.Store.Take(ctx, key, n)
+	case <-ctx.Done():
+		return ratelimit.Decision{}, ctx.Err()
+	}
+}
+
+func TestCallThatPassesTheQueueGivesUpTheOnlyConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := ratelimit.NewWaiter(newHangingStore(t, time.Hour, ms), "k", time.Second)
-		var callers sync.WaitGroup
-		for _, timeout := range []time.Duration{100 * ms, time.Minute, time.Minute} {
-			callers.Go(func() { assert.Error(t, w.Wait(timeoutOf(t, timeout))) })
-			time.Sleep(10 * ms)
-		}
-		time.Sleep(100 * ms)
+		w := ratelimit.NewWaiter(serialStore{newHangingStore(t, 1500*ms, ms), make(chan struct{}, 1)}, "k", 0)
+		go waitSteadily(t, w, 3, 300*ms)
+		time.Sleep(1100 * ms) // the first call has failed
 		began := time.Now()
-		require.ErrorIs(t, w.Wait(t.Context()), ratelimit.ErrLimited)
-		require.Equal(t, time.Second, time.Since(began))
-		callers.Wait()
+		require.NoError(t, w.Wait(cancelledAfter(t, time.Hour)))
+		require.Less(t, time.Since(began), 2100*ms)
 	})
 }

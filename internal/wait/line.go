@@ -1,9 +1,9 @@
 package wait
 
 import (
-	"container/list"
 	"context"
 	"sync/atomic"
+	"time"
 )
 
 // A Line is like a [Turn], for work that calls a function of the user and may run twice at a time. The zero
@@ -11,66 +11,56 @@ import (
 //
 // Such a function can hang until its context ends, even after a fault. A fresh waiter with the turn would then
 // hold up all others for its whole timeout, or for ever. So the turns of a Line always go in order. After a
-// failure, one new caller tries the work early, beside the holder of the turn. It keeps its place meanwhile,
-// and its attempt ends when its turn comes.
+// failure, one new caller tries the work early: beside the holder of the turn, before it joins the waiters.
 type Line struct {
-	turn          Turn
-	hasFailed     atomic.Bool // the latest turn has failed, and nobody has tried early since
-	isTryingEarly atomic.Bool
+	turn      Turn
+	early     Turn        // taken during an early attempt
+	hasFailed atomic.Bool // the turn before the present one has failed, and nobody has tried early since
 }
 
+// EarlyTimeout is the timeout that an early attempt must give to the user's function. A call that hangs may hold
+// something that the turns need, such as the only connection. It is above the default timeout of ratelimit/redis.
+const EarlyTimeout = 2 * time.Second
+
 // TryTake takes the turn if it is free.
-func (l *Line) TryTake() bool { return l.turn.TryTake() }
+func (l *Line) TryTake() bool {
+	if !l.turn.TryTake() {
+		return false
+	}
+	l.hasFailed.Store(false) // this caller is fresh
+	return true
+}
 
 // Take waits for the turn. It returns false if ctx ends first, or has ended already.
 //
-// If tryEarly is not nil, Take may call it once while it waits. If that succeeds, the caller needs no turn, and
-// Take returns false.
-func (l *Line) Take(ctx context.Context, tryEarly func(context.Context) (succeeded bool)) bool {
+// Before it waits, Take may call tryEarly. If that is done, the caller needs no turn, and Take returns false.
+func (l *Line) Take(ctx context.Context, tryEarly func() (done bool)) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	place, isNext := l.turn.takeOrQueue(ctx)
-	if place == nil {
+	if l.TryTake() {
 		return true
 	}
-	// The turn of the next waiter comes so soon that it would end even a healthy attempt.
-	if tryEarly != nil && !isNext && l.leaveAfterEarlySuccess(ctx, place, tryEarly) {
-		return false
-	}
-	return l.turn.await(ctx, place)
+	return !l.isDoneEarly(tryEarly) && l.turn.Take(ctx)
 }
 
-// leaveAfterEarlySuccess makes an early attempt if one is due, and reports whether the waiter has left.
-func (l *Line) leaveAfterEarlySuccess(ctx context.Context, place *list.Element, try func(context.Context) bool) bool {
-	if !l.isTryingEarly.CompareAndSwap(false, true) {
+// isDoneEarly calls try if an early attempt is due, and no other one is under way.
+func (l *Line) isDoneEarly(try func() (done bool)) bool {
+	if !l.hasFailed.Load() || !l.early.TryTake() {
 		return false
 	}
-	defer l.isTryingEarly.Store(false)
-	if !l.hasFailed.Swap(false) {
-		return false
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	go func() {
-		select {
-		case <-place.Value.(*waiter).given:
-			cancel()
-		case <-ctx.Done():
-		}
-	}()
-	mustLeave := true // also if try panics
-	defer func() {
-		if mustLeave {
-			l.turn.leave(place)
-		}
-	}()
-	mustLeave = try(ctx)
-	return mustLeave
+	defer l.early.Pass(true)
+	return l.hasFailed.Swap(false) && try()
 }
 
 // Pass ends a turn, and says whether its work has succeeded.
 func (l *Line) Pass(succeeded bool) {
 	l.hasFailed.Store(!succeeded)
 	l.turn.Pass(true) // in order
+}
+
+// Close waits until no work is under way, and lets none begin afterwards. It may be called only once.
+func (l *Line) Close() {
+	l.early.Take(context.Background())
+	l.turn.Take(context.Background())
 }

@@ -2,8 +2,6 @@ package wait_test
 
 import (
 	"context"
-	"fmt"
-	"math/rand/v2"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -18,15 +16,14 @@ import (
 
 // A hangingWork opens a session for all callers. An attempt that begins during the fault hangs until its context ends.
 type hangingWork struct {
-	line       wait.Line
-	triesEarly bool // without that, the Line is a plain lock
-	length     time.Duration
-	faultEnd   time.Time
-	isOpen     atomic.Bool
-	attempts   atomic.Int64 // that are under way
+	line     wait.Line
+	length   time.Duration
+	faultEnd time.Time
+	isOpen   atomic.Bool
+	attempts atomic.Int64 // that are under way
 }
 
-func (w *hangingWork) attempt(t *testing.T, ctx context.Context) bool {
+func (w *hangingWork) attempt(ctx context.Context, t *testing.T) bool {
 	assert.LessOrEqual(t, w.attempts.Add(1), int64(2))
 	defer w.attempts.Add(-1)
 	if time.Now().Before(w.faultEnd) {
@@ -40,95 +37,86 @@ func (w *hangingWork) attempt(t *testing.T, ctx context.Context) bool {
 	return true
 }
 
-func (w *hangingWork) open(t *testing.T, ctx context.Context) (succeeded bool) {
-	hasTurn := w.line.Take(ctx, func(ctx context.Context) bool {
-		succeeded = w.triesEarly && w.attempt(t, ctx)
+func (w *hangingWork) open(t *testing.T, timeout time.Duration) (succeeded bool) {
+	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	defer cancel()
+	hasTurn := w.line.Take(ctx, func() bool {
+		succeeded = w.attempt(ctx, t)
 		return succeeded
 	})
 	if hasTurn {
-		succeeded = w.attempt(t, ctx)
+		succeeded = w.attempt(ctx, t)
 		w.line.Pass(succeeded)
 	}
 	return succeeded
-}
-
-// A plannedCall begins some time after the one before it.
-type plannedCall struct{ gap, timeout time.Duration }
-
-const never = time.Duration(1<<63 - 1)
-
-// timesOfSuccess returns how long each call has taken to succeed, or never.
-func timesOfSuccess(t *testing.T, calls []plannedCall, triesEarly bool) []time.Duration {
-	times := make([]time.Duration, len(calls))
-	synctest.Test(t, func(t *testing.T) {
-		w := hangingWork{triesEarly: triesEarly, length: 320 * time.Millisecond, faultEnd: time.Now().Add(3 * time.Second)}
-		var callers sync.WaitGroup
-		for i, c := range calls {
-			time.Sleep(c.gap)
-			callers.Go(func() {
-				ctx, cancel := context.WithTimeout(t.Context(), c.timeout)
-				defer cancel()
-				began := time.Now()
-				times[i] = never
-				if w.open(t, ctx) {
-					times[i] = time.Since(began)
-				}
-			})
-		}
-		callers.Wait()
-		require.True(t, w.line.TryTake())
-	})
-	return times
-}
-
-func TestNoCallerOfALineIsWorseOffThanAtAPlainLock(t *testing.T) {
-	const ms = time.Millisecond
-	timeouts := []time.Duration{100 * ms, 300 * ms, 700 * ms, 1000 * ms, 1000 * ms, 1000 * ms, 2000 * ms, time.Hour}
-	for seed := range uint64(100) {
-		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
-			random := rand.New(rand.NewPCG(seed, 0))
-			calls := make([]plannedCall, 60)
-			for i := range calls {
-				calls[i].gap = time.Duration(random.Int64N(int64(200 * ms)))
-				calls[i].timeout = timeouts[random.IntN(len(timeouts))]
-			}
-			plain := timesOfSuccess(t, calls, false)
-			for i, took := range timesOfSuccess(t, calls, true) {
-				require.LessOrEqual(t, took, plain[i], "call %d", i)
-			}
-		})
-	}
 }
 
 // Each caller has twice the time that the work takes.
 func TestSteadyCallersOfALineRecover(t *testing.T) {
 	const ms = time.Millisecond
 	for _, gap := range []time.Duration{10 * ms, 100 * ms, 210 * ms, 310 * ms, 330 * ms} {
-		t.Run(gap.String(), func(t *testing.T) {
-			calls := make([]plannedCall, 6*time.Second/gap)
-			for i := range calls {
-				calls[i] = plannedCall{gap, 641 * ms}
+		runInBubble(t, gap.String(), func(t *testing.T) {
+			w := hangingWork{length: 320 * ms, faultEnd: time.Now().Add(3 * time.Second)}
+			succeeded := make([]bool, 6*time.Second/gap)
+			var callers sync.WaitGroup
+			for i := range succeeded {
+				callers.Go(func() { succeeded[i] = w.open(t, 641*ms) })
+				time.Sleep(gap)
 			}
-			afterRecovery := 4500 * ms / gap
-			require.NotContains(t, timesOfSuccess(t, calls, true)[afterRecovery:], never)
+			callers.Wait()
+			require.NotContains(t, succeeded[4500*ms/gap:], false)
 		})
 	}
 }
 
-func TestLineSurvivesAPanicInAnEarlyAttempt(t *testing.T) {
+// failATurn returns when a turn has failed and the next one has begun.
+func failATurn(t *testing.T, line *wait.Line) {
+	require.True(t, line.TryTake())
+	go line.Take(t.Context(), func() bool { return false })
+	synctest.Wait()
+	line.Pass(false)
+}
+
+// triesEarly reports whether a new caller makes an early attempt.
+func triesEarly(t *testing.T, line *wait.Line) (tried bool) {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	line.Take(ctx, func() bool {
+		tried = true
+		return false
+	})
+	return tried
+}
+
+func TestOneCallerTriesEarlyAfterEachFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var line wait.Line
+		failATurn(t, &line)
+		require.True(t, triesEarly(t, &line))
+		require.False(t, triesEarly(t, &line))
+	})
+}
+
+func TestLineForgetsAFailureWhenItIsIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var line wait.Line
 		require.True(t, line.TryTake())
 		line.Pass(false)
 		require.True(t, line.TryTake())
-		go func() {
-			line.Take(t.Context(), nil)
-			line.Pass(true)
-		}()
+		require.False(t, triesEarly(t, &line))
+	})
+}
+
+func TestCloseOfALineWaitsForAnEarlyAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var line wait.Line
+		failATurn(t, &line)
+		go line.Take(t.Context(), func() bool { return wait.Slept(t.Context(), time.Minute) })
 		synctest.Wait()
-		require.Panics(t, func() { line.Take(t.Context(), func(context.Context) bool { panic("in the store") }) })
-		line.Pass(true)
-		synctest.Wait()
-		require.True(t, line.TryTake())
+		line.Pass(false)
+		began := time.Now()
+		line.Close()
+		require.Equal(t, time.Minute, time.Since(began))
+		require.False(t, triesEarly(t, &line))
 	})
 }

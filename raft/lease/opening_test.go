@@ -107,19 +107,24 @@ func TestHangingCheckEndsWithTheCallThatOpensTheSession(t *testing.T) {
 	})
 }
 
+// checkThatHangsFor returns a check whose calls never get an answer if they begin during the fault.
+func checkThatHangsFor(fault time.Duration) func(context.Context) error {
+	faultEnd := time.Now().Add(fault)
+	return func(ctx context.Context) error {
+		if time.Now().Before(faultEnd) {
+			<-ctx.Done()
+		}
+		return ctx.Err()
+	}
+}
+
 // The caller arrives so late that its turn comes after the fault.
 func TestCallerWithoutADeadlineDelaysNoRecoveryFromAHangingCheck(t *testing.T) {
 	for _, fault := range []time.Duration{1250 * time.Millisecond, 2650 * time.Millisecond} {
 		t.Run(fault.String(), func(t *testing.T) {
 			withFarClient(t, func(t *testing.T, w *world, _ *Leases) {
 				l := w.of("c")
-				faultEnd := time.Now().Add(fault)
-				l.readiness.check = func(ctx context.Context) error {
-					if time.Now().Before(faultEnd) {
-						<-ctx.Done()
-					}
-					return ctx.Err()
-				}
+				l.readiness.check = checkThatHangsFor(fault)
 				var acquired atomic.Bool
 				time.AfterFunc(fault-499*time.Millisecond, func() {
 					_, err := l.Acquire(context.Background(), "job")
@@ -131,4 +136,16 @@ func TestCallerWithoutADeadlineDelaysNoRecoveryFromAHangingCheck(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestHangingCheckOfACallThatPassesTheOthersEnds(t *testing.T) {
+	withFarClient(t, func(t *testing.T, w *world, _ *Leases) {
+		l := w.of("c")
+		l.readiness.check = checkThatHangsFor(1500 * time.Millisecond)
+		go acquireSteadily(l, 3, 300*time.Millisecond, time.Second)
+		time.Sleep(1100 * time.Millisecond) // the first call has failed
+		began := time.Now()
+		require.NoError(t, acquireSteadily(l, 1, 0, time.Hour)[0])
+		require.Less(t, time.Since(began), 3*time.Second)
+	})
 }
