@@ -3,12 +3,14 @@ package ratelimit_test
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/ratelimit"
 )
 
@@ -91,4 +93,50 @@ func TestCallThatPassesTheQueueGivesUpTheOnlyConnection(t *testing.T) {
 		require.NoError(t, w.Wait(cancelledAfter(t, time.Hour)))
 		require.Less(t, time.Since(began), 2100*ms)
 	})
+}
+
+func TestCallThatHasHungBeyondMaxWaitTakesAFreeTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := ratelimit.NewWaiter(newHangingStore(t, 1150*ms, ms), "k", time.Second)
+		go waitSteadily(t, w, 2, 300*ms)
+		time.Sleep(1100 * ms) // the first call has failed
+		require.NoError(t, w.Wait(timeoutOf(t, time.Minute)))
+	})
+}
+
+func TestCallThatPassesTheQueueKeepsTheBoundOfCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &countingStore{Store: newKeyed(t, ratelimit.KeyedConfig{Limit: ratelimit.Per(1, time.Hour), Burst: 256})}
+		w := ratelimit.NewWaiter(store, "k", 0)
+		require.NoError(t, w.Wait(t.Context()))
+		var callers sync.WaitGroup
+		start := func(timeout time.Duration) {
+			callers.Go(func() { _ = w.Wait(timeoutOf(t, timeout)) })
+			synctest.Wait()
+		}
+		for range 255 { // one for each spare token
+			start(time.Minute)
+		}
+		start(10 * ms) // its turn fails
+		start(time.Minute)
+		time.Sleep(20 * ms)
+		start(time.Minute)
+		require.EqualValues(t, 256, store.underWay.Load())
+		callers.Wait()
+	})
+}
+
+// A countingStore counts the calls that are under way. Each takes a second.
+type countingStore struct {
+	ratelimit.Store
+	underWay atomic.Int64
+}
+
+func (s *countingStore) Take(ctx context.Context, key string, n int) (ratelimit.Decision, error) {
+	s.underWay.Add(1)
+	defer s.underWay.Add(-1)
+	if err := wait.Sleep(ctx, time.Second); err != nil {
+		return ratelimit.Decision{}, err
+	}
+	return s.Store.Take(ctx, key, n)
 }
