@@ -95,12 +95,13 @@ func TestCallThatPassesTheQueueGivesUpTheOnlyConnection(t *testing.T) {
 	})
 }
 
-func TestCallThatHasHungBeyondMaxWaitTakesAFreeTurn(t *testing.T) {
+// With the turn, a caller without a deadline could hang for ever.
+func TestCallThatHasHungBeyondMaxWaitTakesNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := ratelimit.NewWaiter(newHangingStore(t, 1150*ms, ms), "k", time.Second)
+		w := ratelimit.NewWaiter(newHangingStore(t, time.Hour, ms), "k", time.Second)
 		go waitSteadily(t, w, 2, 300*ms)
 		time.Sleep(1100 * ms) // the first call has failed
-		require.NoError(t, w.Wait(timeoutOf(t, time.Minute)))
+		require.ErrorIs(t, w.Wait(t.Context()), ratelimit.ErrLimited)
 	})
 }
 
