@@ -95,7 +95,7 @@ func TestCallThatPassesTheQueueGivesUpTheOnlyConnection(t *testing.T) {
 	})
 }
 
-// With the turn, a caller without a deadline could hang for ever.
+// If this caller got the turn, it would hang in the store for ever, because it has no deadline.
 func TestCallThatHasHungBeyondMaxWaitTakesNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := ratelimit.NewWaiter(newHangingStore(t, time.Hour, ms), "k", time.Second)

@@ -9,13 +9,13 @@ import (
 // A Line is like a [Turn], for work that calls a function of the user and may run twice at a time. The zero
 // value is free. It is safe for concurrent use.
 //
-// Such a function can hang until its context ends, even after a fault. A fresh waiter with the turn would then
-// hold up all others for its whole timeout, or for ever. So the turns of a Line always go in order. After a
-// failure, one new caller tries the work early: beside the holder of the turn, before it joins the waiters.
+// Such a function can hang until its context ends, even after a fault. If the newest caller got the turn and
+// hung, all other callers would wait until its context ends. So a Line always gives the turn to the oldest caller.
+// After a failed turn, one new caller tries the work early: it works beside the holder of the turn, before it waits.
 type Line struct {
 	turn      Turn
 	early     Turn        // taken during an early attempt
-	hasFailed atomic.Bool // the turn before the present one has failed, and nobody has tried early since
+	hasFailed atomic.Bool // the previous holder of the turn has failed, and no caller has tried early since
 }
 
 // EarlyTimeout is the timeout that an early attempt must give to the user's function. A call that hangs may hold
