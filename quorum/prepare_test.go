@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/quorum"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 func TestASlowOwnerNeitherDelaysNorRepeatsAPut(t *testing.T) {
@@ -50,4 +51,31 @@ func TestOverlappingPutsAreAllKeptWithASmallClock(t *testing.T) {
 			c.wait(3 * time.Second)
 		}
 	})
+}
+
+// Writes that have to wait ask every owner. Each owner has room for only a few of them at a time.
+func TestABurstOfSiblingsDoesNotBlockItself(t *testing.T) {
+	const writes = 60
+	tests := map[string]func(c *world){
+		"all owners answer":   func(*world) {},
+		"one owner is silent": func(c *world) { c.isolate("c") },
+	}
+	for name, fault := range tests {
+		t.Run(name, func(t *testing.T) {
+			sim.Run(t, sim.Config{Faults: sim.Faults{Delay: sim.Constant(10 * time.Millisecond)}}, func(w *sim.World) {
+				t, c := w.T(), newWorld(w, siblings(quorum.Config{}), abc...)
+				c.join("a", "b", "c", "client")
+				c.wait(5 * time.Second)
+				fault(c)
+				var calls sync.WaitGroup
+				for i := range writes {
+					calls.Go(func() { assert.NoError(t, c.putCart("client", key(i), nothingSeen)) })
+				}
+				calls.Wait()
+				values, _, err := c.carts["a"].Get(t.Context(), "k")
+				require.NoError(t, err)
+				require.Len(t, values, writes)
+			})
+		})
+	}
 }

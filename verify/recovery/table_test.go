@@ -66,7 +66,6 @@ var rows = []row{
 	{name: "quorum.Store.Put-hot", near: 200, far: 100, fault: stalledDisks, server: storePut(hotKey)},
 	{name: "quorum.Store.List", near: 50, far: 50, fault: cut, server: storeList},
 	{name: "quorum.Siblings.Put", near: 200, far: 100, fault: stalledDisks, server: siblingsPut(manyKeys)},
-	// With -grid, stalled disks on near links often fail: docs/known-faults.md#busy-key-of-siblings-does-not-recover
 	{name: "quorum.Siblings.Put-hot", near: 50, far: 20, fault: stalledDisks, server: siblingsPut(hotKey)},
 	{name: "replicate.Update", near: 200, far: 100, fault: stalledDisks, server: replicateUpdate(manyKeys)},
 	{name: "replicate.Update-hot", near: 200, far: 100, fault: stalledDisks, server: replicateUpdate(hotKey)},
