@@ -106,6 +106,13 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 	if random.IntN(4) == 0 {
 		opts = append(opts, kgo.Balancers(kgo.RangeBalancer())) // revokes all partitions in each rebalance
 	}
+	// While an idempotent producer waits for its ID, its requests for another broker wait under a mutex, and
+	// virtual time stands still. So the topic of the dead letters changes its leader only with other producers.
+	moving := []string{topic}
+	if random.IntN(2) == 0 {
+		opts = append(opts, kgo.DisableIdempotentWrite())
+		moving = append(moving, deadTopic)
+	}
 	start := func() *process {
 		group.Fair = !group.Fair
 		return c.start(group, l.handle, opts...)
@@ -135,7 +142,7 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 		case 4:
 			c.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.RequestTimedOut, Count: 1 + random.IntN(20)})
 		case 5:
-			c.ShufflePartitionLeaders()
+			c.moveLeaders(random, moving)
 		}
 	}
 	awaitEnd(t, c, l, processes)
@@ -145,6 +152,16 @@ func runChurn(t *testing.T, c *cluster, random *rand.Rand) {
 	}
 	checkLetters(t, c.readAll(deadTopic))
 	t.Logf("%d keys, %d repeats, %d commits", l.keys, l.repeats, c.commits.Load())
+}
+
+// moveLeaders gives each partition of some topics a random leader.
+func (c *cluster) moveLeaders(random *rand.Rand, topics []string) {
+	brokers := int32(len(c.ListenAddrs()))
+	for _, name := range topics {
+		for partition := range int32(len(c.PartitionInfos(name))) {
+			require.NoError(c.t, c.MoveTopicPartition(name, partition, random.Int32N(brokers)))
+		}
+	}
 }
 
 // awaitEnd waits until all records are done, and no process has an unsettled one.
