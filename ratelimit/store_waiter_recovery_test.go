@@ -101,7 +101,28 @@ func TestCallThatHasHungBeyondMaxWaitTakesNoTurn(t *testing.T) {
 		w := ratelimit.NewWaiter(newHangingStore(t, time.Hour, ms), "k", time.Second)
 		go waitSteadily(t, w, 2, 300*ms)
 		time.Sleep(1100 * ms) // the first call has failed
-		require.ErrorIs(t, w.Wait(t.Context()), ratelimit.ErrLimited)
+		require.ErrorIs(t, w.Wait(cancelledAfter(t, time.Minute)), ratelimit.ErrLimited)
+	})
+}
+
+// A timedStore has a timeout of its own.
+type timedStore struct {
+	ratelimit.Store
+	timeout time.Duration
+}
+
+func (s timedStore) Take(ctx context.Context, key string, n int) (ratelimit.Decision, error) {
+	ctx, cancel := context.WithTimeout(ctx, s.timeout)
+	defer cancel()
+	return s.Store.Take(ctx, key, n)
+}
+
+func TestCallThatPassesTheQueueAsksAgainAfterAnError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := ratelimit.NewWaiter(timedStore{newHangingStore(t, 1500*ms, ms), 1500 * ms}, "k", 0)
+		go waitSteadily(t, w, 2, 300*ms)
+		time.Sleep(1100 * ms) // the first call has failed
+		require.NoError(t, w.Wait(cancelledAfter(t, time.Minute)))
 	})
 }
 
