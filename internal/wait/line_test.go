@@ -120,3 +120,26 @@ func TestCloseOfALineWaitsForAnEarlyAttempt(t *testing.T) {
 		require.False(t, triesEarly(t, &line))
 	})
 }
+
+func TestNoCallerTriesEarlyAfterASuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var line wait.Line
+		failATurn(t, &line)
+		go line.Take(t.Context(), func() bool { return false })
+		synctest.Wait()
+		line.Pass(true)
+		require.False(t, triesEarly(t, &line))
+	})
+}
+
+func TestCloseOfALineWaitsForTheTurn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var line wait.Line
+		require.True(t, line.TryTake())
+		time.AfterFunc(time.Minute, func() { line.Pass(true) })
+		began := time.Now()
+		line.Close()
+		require.Equal(t, time.Minute, time.Since(began))
+		require.False(t, line.TryTake())
+	})
+}
