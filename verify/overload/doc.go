@@ -15,7 +15,7 @@
 // 30 s, five timeouts and 1,000 calls.
 //
 // Capacities of 20 to 40 calls a second are drawn too, although the promise leaves them out. Behind an
-// Adaptive, those cells have lower bounds.
+// Adaptive, those that end at most eight calls within a timeout have lower bounds.
 //
 // A slow store on long links runs twice if the manual advises a higher Initial for it: with that Initial,
 // and with the default. The second run is outside the promise, and has a lower bound for its goodput.
