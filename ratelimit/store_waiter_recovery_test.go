@@ -2,12 +2,14 @@ package ratelimit_test
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/internal/wait"
@@ -124,6 +126,46 @@ func TestCallThatPassesTheQueueAsksAgainAfterAnError(t *testing.T) {
 		time.Sleep(1100 * ms) // the first call has failed
 		require.NoError(t, w.Wait(cancelledAfter(t, time.Minute)))
 	})
+}
+
+// A refusingStore has one connection, and fails a call that finds it in use.
+type refusingStore struct {
+	ratelimit.Store
+	failOpen bool
+	inUse    atomic.Bool
+	refusals atomic.Int64
+}
+
+func (s *refusingStore) Take(ctx context.Context, key string, n int) (ratelimit.Decision, error) {
+	if s.inUse.CompareAndSwap(false, true) {
+		defer s.inUse.Store(false)
+		d, err := s.Store.Take(ctx, key, n)
+		d.Remaining = 0 // so callers ask one at a time
+		return d, err
+	}
+	s.refusals.Add(1)
+	if s.failOpen {
+		return ratelimit.Decision{Allowed: true}, nil
+	}
+	return ratelimit.Decision{}, errors.New("the connection is in use")
+}
+
+func TestFailureOfACallThatPassesTheQueueKeepsTheQueue(t *testing.T) {
+	for name, failOpen := range map[string]bool{"error": false, "failing open": true} {
+		runInBubble(t, name, func(t *testing.T) {
+			store := &refusingStore{Store: newHangingStore(t, 1200*ms, 20*ms), failOpen: failOpen}
+			w := ratelimit.NewWaiter(store, "k", 0)
+			go waitSteadily(t, w, 2, 500*ms) // both hang in their turns
+			time.Sleep(510 * ms)
+			var callers sync.WaitGroup
+			for range 40 {
+				callers.Go(func() { assert.NoError(t, w.Wait(timeoutOf(t, time.Minute))) })
+				time.Sleep(20 * ms)
+			}
+			callers.Wait()
+			require.EqualValues(t, 1, store.refusals.Load())
+		})
+	}
 }
 
 func TestCallThatPassesTheQueueKeepsTheBoundOfCalls(t *testing.T) {
