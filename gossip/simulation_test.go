@@ -236,17 +236,14 @@ func TestNodesThatLosePacketsAreRemoved(t *testing.T) {
 	})
 }
 
-// requireOneAccusationAtMost allows only the lossy nodes to report a healthy member as failed, once, and
-// all the same member. Seed 238845255 needs that: docs/known-faults.md#two-lossy-members-accuse-a-healthy-one
+// requireOneAccusationAtMost allows a single report of a healthy member as failed, by a lossy node.
+// Seed 238845255 needs that: docs/known-faults.md#two-lossy-members-accuse-a-healthy-one
 func requireOneAccusationAtMost(w *world, lossy []int) {
-	accused := map[string]bool{}
-	for report, times := range w.failures {
-		observer, subject, _ := strings.Cut(report, " about ")
+	require.LessOrEqual(w.t, w.falseFailures(), 1, w.failures)
+	for report := range w.failures {
+		observer, _, _ := strings.Cut(report, " about ")
 		require.Contains(w.t, lossy, w.byName[observer], report)
-		require.Equal(w.t, 1, times, report)
-		accused[subject] = true
 	}
-	require.LessOrEqual(w.t, len(accused), 1, w.failures)
 }
 
 // Ten minutes of random faults, joins, departures and new values, and then a time without
