@@ -131,7 +131,6 @@ func TestCallThatPassesTheQueueAsksAgainAfterAnError(t *testing.T) {
 // A refusingStore has one connection, and fails a call that finds it in use.
 type refusingStore struct {
 	ratelimit.Store
-	failOpen bool
 	inUse    atomic.Bool
 	refusals atomic.Int64
 }
@@ -144,28 +143,48 @@ func (s *refusingStore) Take(ctx context.Context, key string, n int) (ratelimit.
 		return d, err
 	}
 	s.refusals.Add(1)
-	if s.failOpen {
-		return ratelimit.Decision{Allowed: true}, nil
-	}
 	return ratelimit.Decision{}, errors.New("the connection is in use")
 }
 
-func TestFailureOfACallThatPassesTheQueueKeepsTheQueue(t *testing.T) {
-	for name, failOpen := range map[string]bool{"error": false, "failing open": true} {
-		runInBubble(t, name, func(t *testing.T) {
-			store := &refusingStore{Store: newHangingStore(t, 1200*ms, 20*ms), failOpen: failOpen}
-			w := ratelimit.NewWaiter(store, "k", 0)
-			go waitSteadily(t, w, 2, 500*ms) // both hang in their turns
-			time.Sleep(510 * ms)
-			var callers sync.WaitGroup
-			for range 40 {
-				callers.Go(func() { assert.NoError(t, w.Wait(timeoutOf(t, time.Minute))) })
-				time.Sleep(20 * ms)
-			}
-			callers.Wait()
-			require.EqualValues(t, 1, store.refusals.Load())
-		})
+func TestErrorOfACallThatPassesTheQueueKeepsTheQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &refusingStore{Store: newHangingStore(t, 1200*ms, 20*ms)}
+		w := ratelimit.NewWaiter(store, "k", 0)
+		go waitSteadily(t, w, 2, 500*ms) // both hang in their turns
+		time.Sleep(510 * ms)
+		var callers sync.WaitGroup
+		for range 40 {
+			callers.Go(func() { assert.NoError(t, w.Wait(timeoutOf(t, time.Minute))) })
+			time.Sleep(20 * ms)
+		}
+		callers.Wait()
+		require.EqualValues(t, 1, store.refusals.Load())
+	})
+}
+
+// A lenientStore fails open.
+type lenientStore struct{ ratelimit.Store }
+
+func (s lenientStore) Take(ctx context.Context, key string, n int) (ratelimit.Decision, error) {
+	if d, err := s.Store.Take(ctx, key, n); err == nil {
+		return d, nil
 	}
+	return ratelimit.Decision{Allowed: true}, nil
+}
+
+// The first caller in the queue has less time left than the store needs to fail open.
+func TestStoreFailsOpenBehindAQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := ratelimit.NewWaiter(lenientStore{timedStore{newHangingStore(t, time.Hour, ms), 300 * ms}}, "k", 0)
+		var impatient sync.WaitGroup // they keep the turn while the queue grows
+		for timeout := 200 * ms; timeout <= time.Second; timeout += 200 * ms {
+			impatient.Go(func() { _ = w.Wait(timeoutOf(t, timeout)) })
+			time.Sleep(ms)
+		}
+		errs := waitSteadily(t, w, 200, 30*ms)
+		impatient.Wait()
+		require.Equal(t, make([]error, 100), errs[100:])
+	})
 }
 
 func TestCallThatPassesTheQueueKeepsTheBoundOfCalls(t *testing.T) {
