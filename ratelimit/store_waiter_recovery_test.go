@@ -209,6 +209,30 @@ func TestCallThatPassesTheQueueKeepsTheBoundOfCalls(t *testing.T) {
 	})
 }
 
+// The store has recovered when the call that has passed the queue fails open.
+func TestFailingOpenBesideTheQueueKeepsTheBoundOfCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		healthy := &countingStore{Store: newKeyed(t, ratelimit.KeyedConfig{Limit: ratelimit.Per(1, time.Hour), Burst: 1000})}
+		hanging := hangingStore{healthy, time.Now().Add(300 * ms)}
+		w := ratelimit.NewWaiter(lenientStore{timedStore{hanging, 1500 * ms}}, "k", 0)
+		var callers sync.WaitGroup
+		start := func(timeout time.Duration) {
+			callers.Go(func() { _ = w.Wait(timeoutOf(t, timeout)) })
+			synctest.Wait()
+		}
+		for _, timeout := range []time.Duration{100 * ms, 1550 * ms, 1700 * ms} { // their turns fail
+			start(timeout)
+		}
+		time.Sleep(110 * ms)
+		for range 300 { // the first one passes the queue, and fails open at 1610 ms
+			start(time.Minute)
+		}
+		time.Sleep(1600 * ms)
+		require.EqualValues(t, 256, healthy.underWay.Load())
+		callers.Wait()
+	})
+}
+
 // A countingStore counts the calls that are under way. Each takes a second.
 type countingStore struct {
 	ratelimit.Store
