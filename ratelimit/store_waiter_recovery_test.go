@@ -172,7 +172,8 @@ func (s lenientStore) Take(ctx context.Context, key string, n int) (ratelimit.De
 	return ratelimit.Decision{Allowed: true}, nil
 }
 
-// The first caller in the queue has less time left than the store needs to fail open.
+// The first caller in the queue has less time left than the store needs to fail open. This works only while
+// fewer than 256 calls begin within that time: docs/known-faults.md#long-queue-hides-an-outage
 func TestStoreFailsOpenBehindAQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := ratelimit.NewWaiter(lenientStore{timedStore{newHangingStore(t, time.Hour, ms), 300 * ms}}, "k", 0)
