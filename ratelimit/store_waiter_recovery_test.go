@@ -97,7 +97,7 @@ func TestCallThatPassesTheQueueGivesUpTheOnlyConnection(t *testing.T) {
 	})
 }
 
-// If this caller got the turn, it would hang in the store for ever, because it has no deadline.
+// The last caller has no deadline. If the StoreWaiter gave that caller the turn, its call of the store would hang.
 func TestCallThatHasHungBeyondMaxWaitTakesNoTurn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := ratelimit.NewWaiter(newHangingStore(t, time.Hour, ms), "k", time.Second)
