@@ -4,7 +4,10 @@ import (
 	"context"
 	"testing"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/parley-go/parley/quorum"
+	"github.com/parley-go/parley/transport/mem"
 )
 
 func BenchmarkGather(b *testing.B) {
@@ -68,6 +71,38 @@ func BenchmarkStore(b *testing.B) {
 				}
 			})
 		})
+	}
+}
+
+// BenchmarkSiblings reads a key and replaces its value, on one of three nodes, each of which owns all keys.
+func BenchmarkSiblings(b *testing.B) {
+	network, members := mem.NewNetwork(), newCluster(b, quorum.Config{}, abc...).ring
+	var nodes []*quorum.Siblings
+	for _, name := range abc {
+		tr, err := network.Join(name)
+		require.NoError(b, err)
+		n, err := quorum.StartSiblings(quorum.Config{Transport: tr, Ring: members, Storage: quorum.NewMemory()})
+		require.NoError(b, err)
+		b.Cleanup(func() {
+			_ = n.Close()
+			_ = tr.Close()
+		})
+		nodes = append(nodes, n)
+	}
+	for _, n := range nodes {
+		require.NoError(b, n.Ready(b.Context()))
+	}
+	value := make([]byte, 128)
+	b.ReportAllocs()
+	for i := 0; b.Loop(); i++ {
+		k := key(i % 1024)
+		_, seen, err := nodes[0].Get(b.Context(), k)
+		if err == nil {
+			err = nodes[0].Put(b.Context(), k, value, seen)
+		}
+		if err != nil {
+			b.Fatal(err)
+		}
 	}
 }
 
