@@ -17,7 +17,7 @@ type sendTrace struct {
 	triedAttempt
 	hooks      httptrace.ClientTrace
 	connecting atomic.Bool
-	wroteKey   atomic.Bool // an idempotency key, which another backend may not know
+	wroteKey   atomic.Bool // an idempotency key, even an empty one, with which http.Transport repeats a request
 	// unanswered is set from a request in HTTP/1 until its response. A request with a response was
 	// another one, for example for a token. In HTTP/2, the transport repeats only what the server declines.
 	unanswered atomic.Bool
