@@ -65,7 +65,7 @@ func TestSlotOfACrashedNodeRunsAgain(t *testing.T) {
 		p, q, slot := w.connect("p"), w.connect("q"), time.Now()
 		started := make(chan holder)
 		go p.Once(background, "job", slot, func(ctx context.Context, _ time.Time, token Token) error {
-			started <- holder{ctx, token}
+			started <- holder{ctx: ctx, token: token}
 			<-ctx.Done()
 			return ctx.Err()
 		})

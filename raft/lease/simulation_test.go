@@ -23,7 +23,7 @@ var (
 )
 
 // TestSimulation runs a group and processes that use two leases, while nodes crash, pause
-// and lose their connections, and while all clocks run at different speeds. It checks that
+// and lose their connections, the TTL changes, and all clocks run at different speeds. It checks that
 // no two contexts of one lease are live at the same time, that tokens rise, and that a Guard
 // refuses late writes. Then all faults end, and every process has to get every lease.
 //
@@ -38,13 +38,16 @@ func TestSimulation(t *testing.T) {
 			total.grants += h.grants
 			total.losses += h.losses
 			total.fenced += h.fenced
+			total.falls += h.falls
 		})
 		ran++
 	})
-	t.Logf("%d leases, %d of them lost, %d late writes refused", total.grants, total.losses, total.fenced)
+	t.Logf("%d leases, %d of them lost, %d late writes refused, %d holders cut off while the TTL fell",
+		total.grants, total.losses, total.fenced, total.falls)
 	if ran >= simSeeds {
 		require.NotZero(t, total.losses)
 		require.NotZero(t, total.fenced)
+		require.NotZero(t, total.falls)
 	}
 }
 
@@ -56,12 +59,13 @@ type history struct {
 	guards  map[string]*Guard
 	writes  map[string]Token // of the latest accepted write
 
-	grants, losses, fenced int
+	grants, losses, fenced, falls int
 }
 
 type holder struct {
 	ctx   context.Context
 	token Token
+	node  string
 }
 
 func (h *history) granted(name string, next holder) {
@@ -118,17 +122,18 @@ func runSimulation(s *sim.World) *history {
 	for _, name := range processes {
 		boot(s.Join(name))
 	}
-	w.injectFaults(boot)
+	changes := &ttlChanges{world: w, history: h, boot: boot, used: []time.Duration{testTTL}}
+	w.injectFaults(boot, changes.step)
 	cancel()
 	users.Wait()
 
 	for _, process := range processes {
 		for _, name := range names {
-			ctx, cancel := context.WithTimeout(background, 2*testTTL)
+			ctx, cancel := context.WithTimeout(background, 2*slices.Max(changes.used))
 			if l, err := w.of(process).Acquire(ctx, name); err != nil {
 				h.t.Errorf("invariant \"leases become free\": %s did not get %s: %v", process, name, err)
 			} else {
-				h.granted(name, holder{l.Context(), l.Token()})
+				h.granted(name, holder{l.Context(), l.Token(), process})
 				l.Release()
 			}
 			cancel()
@@ -158,14 +163,14 @@ func (h *history) use(ctx context.Context, l *Leases, random *rand.Rand) {
 			held, err = l.TryAcquire(limited, name)
 		case 1:
 			err = l.Lead(limited, name, func(ctx context.Context, token Token) error {
-				h.work(name, holder{ctx, token}, random)
+				h.work(name, holder{ctx, token, l.node}, random)
 				return nil
 			})
 		default:
 			held, err = l.Acquire(limited, name)
 		}
 		if err == nil && held != nil {
-			h.work(name, holder{held.Context(), held.Token()}, random)
+			h.work(name, holder{held.Context(), held.Token(), l.node}, random)
 			held.Release()
 		}
 		cancel()
@@ -199,7 +204,7 @@ func (h *history) work(name string, as holder, random *rand.Rand) {
 
 // injectFaults breaks the network and the nodes for some minutes. Then it repairs all of
 // it.
-func (w *world) injectFaults(boot func(t *sim.Transport)) {
+func (w *world) injectFaults(boot func(t *sim.Transport), changeTTL func(*rand.Rand)) {
 	random := w.Rand("faults")
 	all := slices.Concat(group, processes)
 	down, paused := "", ""
@@ -219,7 +224,7 @@ func (w *world) injectFaults(boot func(t *sim.Transport)) {
 	for range 50 {
 		time.Sleep(time.Duration(random.Int64N(int64(testTTL))))
 		a, b := all[random.IntN(len(all))], all[random.IntN(len(all))]
-		switch random.IntN(9) {
+		switch random.IntN(10) {
 		case 0, 1:
 			random.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 			n := 1 + random.IntN(len(all)-1)
@@ -238,12 +243,14 @@ func (w *world) injectFaults(boot func(t *sim.Transport)) {
 			paused = a
 		case 5:
 			if l := w.of(a); l != nil && l.Node() != nil {
-				ctx, cancel := context.WithTimeout(background, time.Second)
-				_ = l.Node().TransferLeadership(ctx, group[random.IntN(len(group))]) // may fail
-				cancel()
+				tryTransfer(l, group[random.IntN(len(group))])
 			}
 		case 6:
 			w.Link(a, b).Set(sim.Faults{Delay: sim.Uniform(0, time.Duration(random.Int64N(int64(time.Second)))), Drop: 0.2 * random.Float64()})
+		case 7:
+			repair()
+			w.Heal()
+			changeTTL(random)
 		default:
 			repair()
 			w.Heal()
@@ -256,4 +263,11 @@ func (w *world) injectFaults(boot func(t *sim.Transport)) {
 			w.Link(a, b).Set(sim.Faults{Delay: sim.Constant(time.Millisecond)})
 		}
 	}
+}
+
+// tryTransfer asks a node of the group to move the leadership. That may fail.
+func tryTransfer(l *Leases, to string) {
+	ctx, cancel := context.WithTimeout(background, time.Second)
+	defer cancel()
+	_ = l.Node().TransferLeadership(ctx, to)
 }
