@@ -13,6 +13,16 @@ func TestSummaryOfARaftGroupSaysWhatItSurvives(t *testing.T) {
 	}
 }
 
+func TestTableOfLeasesCountsMoreRowsOnlyAfterSome(t *testing.T) {
+	some := Leases{Held: []Lease{{Name: "job"}}, More: 1025}.table()
+	require.Equal(t, "1,026 held.", some.Summary)
+	require.Equal(t, 1025, some.More)
+
+	none := Leases{More: 1026}.table()
+	require.Equal(t, "1,026 held. They are too many for the status: see parley lease list.", none.Summary)
+	require.Zero(t, none.More)
+}
+
 func TestStateOfAFailedMemberNamesTheCause(t *testing.T) {
 	const failure = "raft: saving: no space left on device"
 	rows := Raft{Members: []RaftMember{{State: failure}, {State: "it does not answer: timeout"}}}.table().Rows
