@@ -50,3 +50,26 @@ func TestNodeAnswersWhileItsLogBlocks(t *testing.T) {
 		require.Contains(t, log.text.String(), "gossip: a node sent a", "Close waits for the logger")
 	})
 }
+
+func TestLogHasAnAddressOnlyIfTheMemberHasOne(t *testing.T) {
+	for _, test := range []struct{ name, address, want string }{
+		{"with an address", "10.0.0.1:7946", `msg="gossip: member joined" member=a address=10.0.0.1:7946`},
+		{"without an address", "", `msg="gossip: member joined" member=a`},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, err := mem.NewNetwork().Join("a")
+				require.NoError(t, err)
+				defer a.Close()
+
+				var log strings.Builder
+				logger := slog.New(slog.NewTextHandler(&log, nil))
+				cluster, err := gossip.Start(gossip.Config{Transport: a, Seeds: []string{"a"}, Address: test.address, Logger: logger})
+				require.NoError(t, err)
+				synctest.Wait()
+				require.NoError(t, cluster.Close())
+				require.Contains(t, log.String(), test.want+"\n")
+			})
+		})
+	}
+}
