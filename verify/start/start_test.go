@@ -35,7 +35,7 @@ func TestGettingStarted(t *testing.T) {
 	require.NoError(t, err)
 	top := folderWithClone(t)
 
-	dir, printed := top, ""
+	dir, printed, last := top, "", ""
 	for _, block := range codeBlock.FindAllStringSubmatch(string(page), -1) {
 		text, language, code := block[1], block[2], block[3]
 		if language == "go" {
@@ -46,10 +46,11 @@ func TestGettingStarted(t *testing.T) {
 		}
 		output, err := shell(t, dir, code)
 		require.NoError(t, err, "%s\n%s", code, output)
-		dir, printed = filepath.Join(top, "hello"), printed+output
+		dir, printed, last = filepath.Join(top, "hello"), printed+output, output
 	}
 	require.Contains(t, printed, "c reads green\n")
 	require.Contains(t, printed, "PASS\n")
+	require.Regexp(t, `^PASS\nok .*\n$`, last, "a test that passes prints no log")
 
 	t.Run("three terminals", func(t *testing.T) { runInTerminals(t, dir, withFreePorts(t, string(page))) })
 
@@ -71,6 +72,7 @@ func TestGettingStarted(t *testing.T) {
 		require.Error(t, err)
 		require.Contains(t, output, `a is cut off, but reads "green"`)
 		require.Contains(t, output, "SIM_SEED=")
+		require.Contains(t, output, "gossip: member joined", "a test that fails prints the log")
 	})
 }
 
@@ -150,6 +152,7 @@ func (n *terminal) readLine() string {
 	for {
 		require.True(n.t, n.output.Scan(), "the program has ended: %v", n.output.Err())
 		line := n.output.Text()
+		require.NotContains(n.t, line, `address=""`)
 		if !logRecord.MatchString(line) {
 			return line
 		}
