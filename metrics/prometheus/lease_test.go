@@ -33,6 +33,7 @@ func TestLeasesShowWhoLeads(t *testing.T) {
 			page := text(t, c)
 			require.Contains(t, page, `parley_lease_leader{lease="compactor",name="shop"} 1`)
 			require.Contains(t, page, `parley_lease_group_held{name="shop"} 2`)
+			require.Contains(t, page, `parley_lease_group_sessions{name="shop"} 1`, "the record of the TTL is no process")
 			return nil
 		}))
 		page := text(t, c)
