@@ -135,3 +135,28 @@ func BenchmarkORMapUpdate(b *testing.B) {
 		m.Update(i%1000, func(c *crdt.PNCounter) { c.Add(1) })
 	}
 }
+
+func BenchmarkORMapSetRegister(b *testing.B) {
+	m := crdt.NewORMap[int, *crdt.LWWRegister[int]]("replica-1")
+	b.ReportAllocs()
+	for i := 0; b.Loop(); i++ {
+		m.Update(i%1000, func(r *crdt.LWWRegister[int]) { r.Set(0, i) })
+	}
+}
+
+// The key was written once under each of 100 earlier names.
+func BenchmarkORMapSetRegisterAfterRestarts(b *testing.B) {
+	newMap := crdt.NewORMap[int, *crdt.LWWRegister[int]]
+	m := newMap("replica-1")
+	set := func(r *crdt.LWWRegister[int]) { r.Set(0, 1) }
+	for range 100 {
+		m.Update(0, set)
+		restarted := newMap("replica-1")
+		restarted.Merge(m)
+		m = restarted
+	}
+	b.ReportAllocs()
+	for b.Loop() {
+		m.Update(0, set)
+	}
+}

@@ -9,7 +9,8 @@ import (
 // dotChanges is the dotStore of GSet, TwoPhaseSet and the LWW types in an ORMap. They have no dots of
 // their own, so the map keeps every change to such a value with a dot. Removing a key then removes
 // exactly the changes that the remover has seen. A change is dropped when later changes of the same
-// replica include it. A stored change is never modified, so states can share it. Counters have a
+// replica include it. Only LWWRegister.Set also drops the changes of other replicas, because it
+// replaces them all. A stored change is never modified, so states can share it. Counters have a
 // store of their own, dotCounts.
 //
 // Users see a view of the value, which is all changes merged. When a user changes the view, the
