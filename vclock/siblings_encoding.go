@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	"github.com/parley-go/parley/internal/binaryvalue"
@@ -17,8 +18,8 @@ const siblingsFormat = 1
 
 // AppendBinary appends the encoding of s to b. The values must be strings, byte
 // slices, booleans, numbers, structs with exported fields, collections of these, or
-// have MarshalBinary and UnmarshalBinary. For other types the error is ErrUnsupported. It is
-// ErrTooLarge if the context is too large to encode.
+// have MarshalBinary and UnmarshalBinary. For other types, including interfaces such as any, the
+// error is ErrUnsupported. It is ErrTooLarge if the context is too large to encode.
 func (s Siblings[T]) AppendBinary(b []byte) ([]byte, error) {
 	return s.appendWith(b, binaryvalue.Append[T])
 }
@@ -61,6 +62,7 @@ func (s *Siblings[T]) UnmarshalBinary(data []byte) error {
 func (s *Siblings[T]) decodeWith(data []byte, decodeValue func(encoded []byte) (T, error)) error {
 	r := newReader(data, siblingsFormat)
 	decoded := Siblings[T]{clock: r.clock()}
+	copyNames(decoded.clock.entries) // a context can outlive the values
 	for n := r.uvarint(uint64(len(data))); n > 0 && !r.failed; n-- {
 		node, counter := r.uvarint(MaxEntries-1), r.counter()
 		encoded := r.take(r.uvarint(uint64(len(data))))
@@ -83,6 +85,21 @@ func (s *Siblings[T]) decodeWith(data []byte, decodeValue func(encoded []byte) (
 	}
 	*s = decoded
 	return nil
+}
+
+// copyNames moves the names into one new string, so that they do not keep a whole encoding in memory.
+func copyNames(entries []entry) {
+	size := 0
+	for _, e := range entries {
+		size += len(e.node)
+	}
+	var names strings.Builder
+	names.Grow(size)
+	for i, e := range entries {
+		start := names.Len()
+		names.WriteString(e.node)
+		entries[i].node = names.String()[start:]
+	}
 }
 
 // isValid reports whether the decoded values are sorted and the clock contains them.

@@ -3,6 +3,7 @@ package vclock_test
 import (
 	"encoding/json"
 	"fmt"
+	"runtime"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -74,4 +75,32 @@ func TestJSONThatWouldLoseDataIsAnError(t *testing.T) {
 	}
 	require.ErrorIs(t, json.Unmarshal([]byte(`{"milk":2}`), &binary), vclock.ErrCorrupt)
 	require.Equal(t, 1, binary.Len())
+}
+
+func TestContextOfDecodedSiblingsDoesNotKeepTheValues(t *testing.T) {
+	const loads, size = 32, 256 << 10
+	heapInUse := func() int64 {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&stats)
+		return int64(stats.HeapAlloc)
+	}
+	var saved vclock.Siblings[[]byte]
+	saved.Put("first", vclock.Clock{}, make([]byte, size))
+	saved.Put("second", vclock.Clock{}, nil)
+	_, want := saved.Get()
+	data, err := saved.MarshalBinary()
+	require.NoError(t, err)
+
+	before := heapInUse()
+	contexts := make([]vclock.Clock, loads)
+	for i := range contexts {
+		var loaded vclock.Siblings[[]byte]
+		require.NoError(t, loaded.UnmarshalBinary(data))
+		_, contexts[i] = loaded.Get()
+	}
+	require.Less(t, heapInUse()-before, int64(loads*size/4))
+	for _, got := range contexts {
+		require.Equal(t, want.String(), got.String())
+	}
 }
