@@ -107,6 +107,9 @@ func (s *ORSet[E]) All() iter.Seq[E] {
 
 // Since returns a delta with all changes that a peer with this clock lacks. The peer gets its
 // clock from Seen.
+//
+// Each call visits the whole set. A clock does not show which removals the peer has, so the delta always
+// lists all of them. For a set of 100,000 elements, that can take 200 KB even if the peer lacks nothing.
 func (s *ORSet[E]) Since(known vclock.Clock) *ORSet[E] { return &ORSet[E]{s.since(known)} }
 
 // MergeChanges merges like Merge and returns the elements that were added or removed.

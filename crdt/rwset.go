@@ -102,7 +102,7 @@ func (s *RWSet[E]) Contains(element E) bool {
 	return changes.isInSet()
 }
 
-// Len returns the number of elements.
+// Len returns the number of elements. It visits every element, including the removed ones.
 func (s *RWSet[E]) Len() (n int) {
 	for range s.All() {
 		n++
