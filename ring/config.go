@@ -62,6 +62,10 @@ type Node struct {
 	// an availability zone. [Ring.Owners] prefers nodes of different zones. Nodes
 	// without a zone share the zone "". Two zones must not differ only in the white
 	// space around them.
+	//
+	// Add a zone with all its nodes at once. If there are no more zones than
+	// owners of a key, the only node of a zone gets every key. [NewPlan] and
+	// [Snapshot.Spans] then take cubic time, which is seconds for 100 nodes.
 	Zone string
 	// Weight is the node's share of the keys relative to other nodes: 1 to
 	// [MaxWeight], default 1. Raising it only moves keys to this node, and lowering

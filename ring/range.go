@@ -68,7 +68,7 @@ func findRange(ranges []KeyRange, key string) int {
 func (r *Range) All() iter.Seq[KeyRange] { return slices.Values(*r.ranges.Load()) }
 
 // Between yields the ranges that a scan visits, in order. The scan includes first
-// and ends before last.
+// and ends before last. An empty last does not mean an open end: it yields nothing.
 func (r *Range) Between(first, last string) iter.Seq[KeyRange] {
 	ranges := *r.ranges.Load()
 	return func(yield func(KeyRange) bool) {
