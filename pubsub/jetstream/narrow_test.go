@@ -5,11 +5,13 @@ package jetstream_test
 import (
 	"bytes"
 	"context"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	"github.com/nats-io/nats.go"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/pubsub"
@@ -87,4 +89,96 @@ func TestGuardFollowPassesAFrozenReplicaQuickly(t *testing.T) {
 		require.Greater(t, lost, 10)
 		require.Less(t, longest, 4*time.Second)
 	})
+}
+
+// fillWithoutDirectGet appends messages that a reader can get only from the leader, one in each request.
+// It returns a time after the first message.
+func fillWithoutDirectGet(t *testing.T, s *server.Server, messages, size int) (afterFirst time.Time) {
+	record := func(int) pubsub.Record { return pubsub.Record{Value: make([]byte, size)} }
+	fill(t, s, 1, record)
+	time.Sleep(time.Second)
+	afterFirst = time.Now()
+	fill(t, s, messages-1, record)
+	operator := operatorOf(t, s)
+	config := must(operator.Stream(t.Context(), <-operator.StreamNames(t.Context()).Name())).CachedInfo().Config
+	config.AllowDirect = false
+	must(operator.UpdateStream(t.Context(), config))
+	return afterFirst
+}
+
+func countMessages(t *testing.T, broker *jetstream.Broker, from pubsub.Position) (n int) {
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	for _, err := range broker.Read(ctx, "orders", from) {
+		require.NoError(t, err, "after %d messages", n)
+		n++
+	}
+	return n
+}
+
+// Each message takes more than a sixteenth of Config.Timeout, after which other requests are repeated.
+func TestReadFromTheLeaderOverANarrowLink(t *testing.T) {
+	for _, c := range []struct {
+		name                 string
+		size, bytesPerSecond int
+	}{
+		{"150 kB at 1 Mbit", 150_000, 125_000},
+		{"1 MB at 2 Mbit", 1_000_000, 250_000},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, s *server.Server) {
+				const messages, searchSteps = 3, 2
+				afterFirst := fillWithoutDirectGet(t, s, messages, c.size)
+				conn := (&link{server: s, roundTrip: 20 * time.Millisecond, bytesPerSecond: c.bytesPerSecond}).dial(t)
+				broker := must(jetstream.Connect(conn, jetstream.Config{}))
+				defer broker.Close()
+				inBase64 := c.size * 4 / 3
+
+				require.Equal(t, messages, countMessages(t, broker, pubsub.Oldest))
+				carried := conn.Stats().InBytes
+				require.InEpsilon(t, messages*inBase64, carried, 0.05, "the link carries each message once")
+
+				require.Equal(t, messages-1, countMessages(t, broker, pubsub.Since(afterFirst)))
+				require.InEpsilon(t, (searchSteps+messages-1)*inBase64, conn.Stats().InBytes-carried, 0.05)
+			})
+		})
+	}
+}
+
+// A relay delays or drops the requests for messages, and passes on all others at once.
+func TestReadSurvivesLateAndLostRepliesOfTheLeader(t *testing.T) {
+	const requestTimeout = 8 * time.Second
+	const fetched = 5 // the search and the reader get two messages each, and a slow reader checks one again
+	for _, c := range []struct {
+		name      string
+		delay     time.Duration
+		passEvery int64
+		within    time.Duration // for each message
+	}{
+		{"late by a fifth of Timeout", requestTimeout / 5, 1, requestTimeout / 2},
+		{"late by two thirds of Timeout", requestTimeout * 2 / 3, 1, requestTimeout},
+		{"every second one is lost", 0, 2, requestTimeout / 8},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			inVirtualTime(t, func(t *testing.T, s *server.Server) {
+				afterFirst := fillWithoutDirectGet(t, s, 3, 1)
+				relay := (&link{server: s}).dial(t)
+				var requests atomic.Int64
+				must(relay.Subscribe("relay.>", func(m *nats.Msg) {
+					endpoint := strings.TrimPrefix(m.Subject, "relay.")
+					pass := func() { _ = relay.PublishRequest("$JS.API."+endpoint, m.Reply, m.Data) }
+					if !strings.HasPrefix(endpoint, "STREAM.MSG.GET.") {
+						pass()
+					} else if requests.Add(1)%c.passEvery == 0 {
+						time.AfterFunc(c.delay, pass)
+					}
+				}))
+				require.NoError(t, relay.Flush())
+				broker := (&link{server: s, roundTrip: roundTrip}).connect(t, jetstream.Config{APIPrefix: "relay", Timeout: requestTimeout})
+				start := time.Now()
+				require.Equal(t, 2, countMessages(t, broker, pubsub.Since(afterFirst)))
+				require.Less(t, time.Since(start), fetched*c.within)
+			})
+		})
+	}
 }
