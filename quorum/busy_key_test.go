@@ -6,7 +6,6 @@ import (
 	"hash/crc32"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +17,8 @@ import (
 	"github.com/parley-go/parley/transport/sim"
 	"github.com/parley-go/parley/vclock"
 )
+
+const onlyReadersReplace = "only a reader replaces a value"
 
 // Writes of one key overlap, while an owner misses releases and records until it reaches its limit of
 // reservations. Some writers do not read, so a name that is used again too early replaces a value.
@@ -40,12 +41,15 @@ func TestSimulationBusyKeyOfSiblings(t *testing.T) {
 
 func (s *simulation) checkBusyKey() {
 	t, f := s.T(), s.filterCalls()
-	busy := &busyKey{t: t, read: map[string][]string{}, replaceable: map[string]bool{}}
+	busy := &busyKey{
+		t: t, seen: map[string]vclock.Clock{}, stored: map[vclock.Dot]string{},
+		checked: map[string]bool{}, read: map[string]bool{},
+	}
 	s.changing = busy.check
 	s.join("a", "b", "c", "x", "y")
 	for writer := range 3 {
 		s.repeat(fmt.Sprint("writer", writer), 20*time.Millisecond, func(_ string, n node, random *rand.Rand) {
-			busy.write(n.(*quorum.Siblings), fmt.Sprint(writer, "-", s.Elapsed()), random.IntN(3) > 0)
+			busy.write(n.(*quorum.Siblings), fmt.Sprintf("<%d at %v>", writer, s.Elapsed()), random.IntN(3) > 0)
 		})
 	}
 	random := s.Rand("faults")
@@ -58,8 +62,8 @@ func (s *simulation) checkBusyKey() {
 	s.stopping.Store(true)
 	s.tasks.Wait()
 
-	for i := 0; !busy.isOnAll(s.world); i++ {
-		require.Less(t, i, 60, "an owner lacks an acknowledged value")
+	for i := 0; busy.missing(s.world) != ""; i++ {
+		require.Less(t, i, 60, "invariant %q: an owner lacks %s", onlyReadersReplace, busy.missing(s.world))
 		s.wait(time.Second)
 	}
 }
@@ -67,14 +71,18 @@ func (s *simulation) checkBusyKey() {
 // disturbOwner begins the faults of one owner. Writes ask a first, so it is that owner most often.
 func (s *simulation) disturbOwner(f *filter, random *rand.Rand) {
 	owner := []string{"a", "a", "a", "b"}[random.IntN(4)]
-	lostReleases := []uint32{0, 30, 100}[random.IntN(3)] // percent
+	lostReleases := []uint32{0, 0, 30, 100}[random.IntN(4)] // percent
+	lostReplies := []uint32{0, 20, 40}[random.IntN(3)]
 	missesRecords := random.IntN(4) > 0
 	f.set(func(call filteredCall) fate {
+		percentile := crc32.ChecksumIEEE(append([]byte(call.to), call.request...)) % 100 // the same in each run
 		switch {
 		case missesRecords && call.bringsRecordsTo(owner):
 			return requestLost
-		case call.kind == releaseSibling && crc32.ChecksumIEEE(call.request)%100 < lostReleases: // the same in each run
+		case call.kind == releaseSibling && percentile < lostReleases:
 			return requestLost
+		case call.kind == prepareSibling && percentile < lostReplies:
+			return replyLost
 		}
 		return delivered
 	})
@@ -93,71 +101,70 @@ func (s *simulation) disturbOwner(f *filter, random *rand.Rand) {
 type busyKey struct {
 	t *testing.T
 
-	mu           sync.Mutex
-	read         map[string][]string     // by value: the values that its writer has read
-	replaceable  map[string]bool         // the values that the writer of a stored value has read
-	acknowledged []string                // values
-	all          vclock.Siblings[[]byte] // the merge of all records
+	mu      sync.Mutex
+	seen    map[string]vclock.Clock // by value: what its writer has read
+	stored  map[vclock.Dot]string   // values
+	checked map[string]bool         // records
+	written []string                // the acknowledged values
+	read    map[string]bool         // values
 }
 
 func (k *busyKey) write(carts *quorum.Siblings, value string, readFirst bool) {
+	var values [][]byte
 	var seen vclock.Clock
 	if readFirst {
-		var values [][]byte
 		values, seen, _ = carts.Get(context.Background(), "k") // after an error, the writer has read nothing
-		k.mu.Lock()
-		k.read[value] = strings.Fields(text(values))
-		k.mu.Unlock()
 	}
+	k.mu.Lock()
+	k.seen[value] = seen
+	for _, v := range values {
+		k.read[string(v)] = true
+	}
+	k.mu.Unlock()
 	if carts.Put(context.Background(), "k", []byte(value), seen) == nil {
 		k.mu.Lock()
-		k.acknowledged = append(k.acknowledged, value)
+		k.written = append(k.written, value)
 		k.mu.Unlock()
 	}
 }
 
-// check is called before a node stores a record.
+// check is called before a node stores a record. If its clock covers a dot that any owner has stored,
+// the record must have that value, or one whose writer has seen the dot.
 func (k *busyKey) check(node string, _ *quorum.Memory, _ string, r quorum.Record) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.checked[string(r.Value)] || k.t.Failed() {
+		return
+	}
+	k.checked[string(r.Value)] = true
 	var set vclock.Siblings[[]byte]
 	assert.NoError(k.t, set.UnmarshalBinary(r.Value))
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, value := range valuesOf(set) {
-		for _, earlier := range k.read[value] {
-			k.replaceable[earlier] = true
+	var replaced vclock.Clock
+	var present []vclock.Dot
+	for dot, value := range set.All() {
+		replaced.Merge(k.seen[string(value)])
+		present = append(present, dot)
+		if other, ok := k.stored[dot]; ok && other != string(value) {
+			k.t.Errorf("invariant %q: %s stores %s with the dot of %s", onlyReadersReplace, node, value, other)
 		}
+		k.stored[dot] = string(value)
 	}
-	before := slices.Concat(valuesOf(k.all), valuesOf(set))
-	k.all.Merge(set)
-	after := valuesOf(k.all)
-	for _, value := range before {
-		if !k.replaceable[value] && !slices.Contains(after, value) {
-			k.t.Errorf("invariant %q: %s stores a record after which %s is gone", "only a reader replaces a value", node, value)
-			k.replaceable[value] = true // one report is enough
+	_, clock := set.Get()
+	for dot, value := range k.stored {
+		if !replaced.Contains(dot) && clock.Contains(dot) && !slices.Contains(present, dot) {
+			k.t.Errorf("invariant %q: %s stores a record that replaces %s", onlyReadersReplace, node, value)
 		}
 	}
 }
 
-// isOnAll reports whether each owner has all acknowledged values that no writer has replaced.
-func (k *busyKey) isOnAll(c *world) bool {
+// missing returns an acknowledged value that no writer has read and that some owner lacks, or "".
+func (k *busyKey) missing(c *world) string {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	for _, name := range abc {
-		var set vclock.Siblings[[]byte]
-		if set.UnmarshalBinary([]byte(c.stored(name, "k"))) != nil {
-			return false
-		}
-		has := valuesOf(set)
-		if slices.ContainsFunc(k.acknowledged, func(v string) bool { return !k.replaceable[v] && !slices.Contains(has, v) }) {
-			return false
+	for _, value := range k.written {
+		if !k.read[value] && slices.ContainsFunc(abc, func(name string) bool { return !hasValue(c.storages[name], "k", value) }) {
+			return value
 		}
 	}
-	return true
-}
-
-func valuesOf(set vclock.Siblings[[]byte]) (values []string) {
-	for _, value := range set.All() {
-		values = append(values, string(value))
-	}
-	return values
+	return ""
 }

@@ -1,6 +1,7 @@
 package quorum_test
 
 import (
+	"runtime"
 	"sync"
 	"testing"
 	"time"
@@ -58,6 +59,8 @@ func TestBackgroundLimitsTheUnusedRequestsOfSiblings(t *testing.T) {
 		interval   = 20 * time.Millisecond
 		deadline   = 400 * time.Millisecond
 		inProgress = int(deadline / interval) // writes, at most
+		// The writes in progress can pass the limit, and later ones can ask as a last resort.
+		limit = background + 2*inProgress
 	)
 	tests := map[string]struct {
 		isolated string
@@ -73,7 +76,9 @@ func TestBackgroundLimitsTheUnusedRequestsOfSiblings(t *testing.T) {
 				c.isolate(test.isolated)
 				atIntervals(80, interval, func(i int) {
 					assert.ErrorIs(t, c.carts["client"].Put(c.within(deadline), key(i), nil, nothingSeen), test.want)
-					assert.LessOrEqual(t, f.callsForDots("c"), background+inProgress)
+					for _, owner := range abc {
+						assert.LessOrEqual(t, f.callsForDots(owner), limit, owner)
+					}
 				})
 				require.GreaterOrEqual(t, f.callsForDots("c"), background)
 				c.wait(2 * quorum.DefaultTimeout)
@@ -83,21 +88,20 @@ func TestBackgroundLimitsTheUnusedRequestsOfSiblings(t *testing.T) {
 	}
 }
 
-// No Transport limits the calls of the own Storage.
+// No Transport limits the requests that a node makes to itself.
 func TestBackgroundLimitsTheUnusedRequestsToTheOwnDisk(t *testing.T) {
-	const background, writes = 4, 40
+	const writes = 150
 	links := sim.Faults{Delay: sim.Constant(40 * time.Millisecond)}
-	simulateClient(t, quorum.Config{Background: background}, links, func(t *testing.T, c *world, _ *filter) {
-		disk := c.faultsOf("c")
-		disk.readDelay.Store(int64(20 * time.Second))
-		before := disk.reads.Load()
-		for i := range writes {
-			require.NoError(t, c.carts["c"].Put(t.Context(), key(i), nil, nothingSeen))
-		}
-		const others = writes + 5 // reads to store each record, and of repair
-		require.LessOrEqual(t, int(disk.reads.Load()-before), background+others)
-		disk.readDelay.Store(0)
-		c.wait(20 * time.Second)
+	simulateClient(t, quorum.Config{Background: 4, MaxHintBytes: 1}, links, func(t *testing.T, c *world, _ *filter) {
+		c.faultsOf("c").readDelay.Store(int64(quorum.DefaultTimeout))
+		before := runtime.NumGoroutine()
+		atIntervals(writes, 5*time.Millisecond, func(i int) {
+			assert.NoError(t, c.carts["c"].Put(t.Context(), key(i), nil, nothingSeen))
+		})
+		c.wait(quorum.DefaultTimeout / 4) // idle goroutines end
+		require.Less(t, runtime.NumGoroutine()-before, writes, "not each write may keep a goroutine")
+		c.faultsOf("c").readDelay.Store(0)
+		c.wait(quorum.DefaultTimeout)
 	})
 }
 
