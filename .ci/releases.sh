@@ -48,6 +48,12 @@ build_programs() {
 	go -C "$tree/examples" build -tags "at_$1" -ldflags=-w -o "$2/" ./kv ./storeddata
 }
 
+build_replica() {
+	rm -rf "$tree/verify/mixed"
+	cp -R verify/mixed "$tree/verify"
+	go -C "$tree/verify" test -c -o "$2/replica" ./mixed
+}
+
 list_names() { .ci/operator-names "$tree" >"$2/names"; }
 
 # .ci/api-conflicts lists the names in which two releases contradict each other.
@@ -138,6 +144,8 @@ step_upgrade() {
 	release=$(tail -n 1 .ci/releases)
 	programs_of "$release"
 	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' ./kv -released-kv "$made/kv"
+	cached "$release" build_replica verify/mixed/*
+	go -C verify test -count=1 ./mixed -released-replica "$made/replica"
 	unpack 4d618e6 # the only release whose pbft writes snapshots of version 1
 	go -C "$tree/verify" test -c -o "$work/4d618e6/pbft" ./pbft
 	go -C verify test -count=1 -v -run '^TestRollingUpgrade$' ./pbft -released-pbft "$work/4d618e6/pbft"
