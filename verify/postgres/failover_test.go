@@ -3,6 +3,7 @@
 package postgres
 
 import (
+	"crypto/rand"
 	"fmt"
 	"net"
 	"net/http"
@@ -18,7 +19,15 @@ import (
 	"github.com/parley-go/parley/verify/internal/pgtest"
 )
 
-const packageComment = "../../retry/postgres/doc.go"
+const (
+	packageComment = "../../retry/postgres/doc.go"
+	page           = "../../docs/databases.md"
+)
+
+// advisedForAStore returns the parameters of the URL that a file gives after a heading.
+func advisedForAStore(t *testing.T, file, heading string) string {
+	return pgtest.AdvisedAfter(t, file, heading, "connect_timeout") + pgtest.AdvisedAfter(t, file, heading, "target_session_attrs")
+}
 
 func TestStoreServesAgainAfterAFailover(t *testing.T) {
 	t.Parallel()
@@ -78,14 +87,28 @@ func postAndReplay(replica http.Handler, key string) (string, error) {
 }
 
 func testSilentFirstHost(t *testing.T) {
+	server := pgtest.Start(t)
+	pgtest.RunTogether(t, map[string]func(*testing.T){
+		"package comment": func(t *testing.T) { testBehindSilentHost(t, server, advisedForAStore(t, packageComment, "# Failover")) },
+		"page":            func(t *testing.T) { testBehindSilentHost(t, server, advisedForAStore(t, page, "### By a Store")) },
+	})
+}
+
+// A response is not enough. With too long a connect_timeout, the Store can claim keys but not save.
+func testBehindSilentHost(t *testing.T, server *pgtest.Server, parameters string) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0") // only the kernel accepts its connections
 	require.NoError(t, err)
 	defer silent.Close()
-	d := newDatabase(t, pgtest.Start(t), "pgx")
+	d := newDatabase(t, server, "pgx")
 	bothHosts := fmt.Sprintf("port=%d,5432&host=127.0.0.1,", silent.Addr().(*net.TCPAddr).Port)
 	require.Contains(t, d.url, "port=5432&host=")
 	d.url = strings.Replace(d.url, "port=5432&host=", bothHosts, 1)
-	d.url += pgtest.Advised(t, packageComment, "connect_timeout")
+	d.url += parameters
 	replica := new(service).newReplica(t, d.openStore(t), 0)
-	require.Regexp(t, "^200 ", postUntilAnswered(t, replica, "key"))
+	for end := time.Now().Add(time.Minute); time.Now().Before(end); {
+		if _, err = postAndReplay(replica, rand.Text()); err == nil {
+			break
+		}
+	}
+	require.NoError(t, err)
 }

@@ -5,6 +5,7 @@ package pgtest
 import (
 	"os"
 	"regexp"
+	"strings"
 	"sync"
 	"testing"
 
@@ -22,10 +23,14 @@ func RunTogether(t *testing.T, tests map[string]func(*testing.T)) {
 }
 
 // Advised returns "&name=value" for a URL, with the first value that a file gives the parameter.
-func Advised(t testing.TB, file, name string) string {
+func Advised(t testing.TB, file, name string) string { return AdvisedAfter(t, file, "", name) }
+
+// AdvisedAfter is like [Advised], but begins at a heading of the file.
+func AdvisedAfter(t testing.TB, file, heading, name string) string {
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
-	parameter := regexp.MustCompile(name + `=[\w-]+`).Find(text)
-	require.NotNil(t, parameter, "%s does not advise %s", file, name)
-	return "&" + string(parameter)
+	_, section, _ := strings.Cut(string(text), heading)
+	parameter := regexp.MustCompile(name + `=[\w-]+`).FindString(section)
+	require.NotEmpty(t, parameter, "%s does not advise %s", file, name)
+	return "&" + parameter
 }
