@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"syscall"
 	"time"
+
+	"github.com/jackc/pgx/v5"
 )
 
 // A link leads from nodes in virtual time to a real PostgreSQL. The clock stands still while a node
@@ -23,6 +25,7 @@ const (
 	working linkState = iota
 	refusing
 	silent
+	demoted // new connections reach a standby, and stay there
 )
 
 const roundTrip = 4 * time.Millisecond
@@ -37,10 +40,20 @@ func (l *link) set(state linkState) {
 	}
 	for _, c := range l.conns {
 		c.broken.Store(true)
-		if state == refusing {
+		if state != silent {
 			_ = c.farEnd.Close()
 		}
 	}
+}
+
+// beforeConnect makes a new connection read-only while the primary is demoted.
+func (l *link) beforeConnect(_ context.Context, config *pgx.ConnConfig) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.state == demoted {
+		config.RuntimeParams["default_transaction_read_only"] = "on"
+	}
+	return nil
 }
 
 func (l *link) dial(_ context.Context, network, address string) (net.Conn, error) {

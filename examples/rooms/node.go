@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/raft/lease"
+	"github.com/parley-go/parley/ratelimit"
 	"github.com/parley-go/parley/retry"
 	"github.com/parley-go/parley/ring"
 	"github.com/parley-go/parley/transport"
@@ -32,6 +33,7 @@ type node struct {
 	transport transport.Transport
 	db        database
 	log       *slog.Logger
+	logLimit  *ratelimit.Limiter // for the errors of shards, because one cause can fail all of them
 	owners    *ring.Ring
 
 	mu     sync.Mutex
@@ -43,7 +45,11 @@ func newNode(t transport.Transport, db database, log *slog.Logger) (*node, error
 	if err != nil {
 		return nil, err
 	}
-	return &node{transport: t, db: db, log: log, owners: owners}, nil
+	logLimit, err := ratelimit.New(ratelimit.Per(1, time.Second), 10)
+	if err != nil {
+		return nil, err
+	}
+	return &node{transport: t, db: db, log: log, logLimit: logLimit, owners: owners}, nil
 }
 
 // run owns shards until ctx ends, and then hands them over. Cancel ctx when the calls of do have
@@ -134,7 +140,7 @@ func (n *node) keep(ctx context.Context, leases *lease.Leases, id int) {
 		err := leases.Lead(ctx, shardLease(id), func(ctx context.Context, token lease.Token) error {
 			return n.own(ctx, id, token)
 		})
-		if ctx.Err() == nil {
+		if ctx.Err() == nil && n.logLimit.Allow() {
 			n.log.Error("a shard has failed", "shard", id, "error", err)
 		}
 	}
