@@ -176,10 +176,12 @@ func (c situation) meanTokens() (mean float64) {
 	return mean
 }
 
+// meanSeconds returns how long a call takes on a full server.
+func (c situation) meanSeconds() float64 { return c.meanTokens() * 0.02 * float64(15+c.slots) / 16 }
+
 func (c situation) offerCalls(s *simulation) (calls, failed float64) {
-	meanSeconds := c.meanTokens() * 0.02 * float64(15+c.slots) / 16
 	highest := max(c.load, c.peak)
-	perSecond := highest * float64(len(s.servers)*c.slots) / meanSeconds
+	perSecond := highest * float64(len(s.servers)*c.slots) / c.meanSeconds()
 	if c.interval > 0 {
 		perSecond = 1 / c.interval.Seconds()
 	}
