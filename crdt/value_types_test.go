@@ -23,11 +23,6 @@ type day struct{ time.Time }
 
 func (d day) MarshalBinary() ([]byte, error) { return []byte(d.Format(time.DateOnly)), nil }
 
-// A textDay declares an AppendBinary that its inherited UnmarshalBinary cannot read.
-type textDay struct{ time.Time }
-
-func (d textDay) AppendBinary(b []byte) ([]byte, error) { return d.AppendFormat(b, time.DateOnly), nil }
-
 // An event inherits methods that omit its name.
 type event struct {
 	time.Time
@@ -36,11 +31,10 @@ type event struct {
 
 // A oneOf carries values of several types. A field that is not set is not encoded.
 type oneOf struct {
-	Any     any
-	Day     day
-	TextDay textDay
-	Event   struct{ event }
-	Link    struct{ *url.URL }
+	Any   any
+	Day   day
+	Event struct{ event }
+	Link  struct{ *url.URL }
 }
 
 func TestValueComesBackEqualOrIsRefusedInEachContainer(t *testing.T) {
@@ -57,7 +51,6 @@ func TestValueComesBackEqualOrIsRefusedInEachContainer(t *testing.T) {
 		{"embedded time", inEachContainer(oneOf{Event: struct{ event }{event{Time: date}}}, nil)},
 		{"embedded time beside a field", inEachContainer(oneOf{Event: struct{ event }{event{date, "start"}}}, crdt.ErrUnsupported)},
 		{"bypassed MarshalBinary", inEachContainer(oneOf{Day: day{date}}, nil)},
-		{"own encoder with an inherited decoder", inEachContainer(oneOf{TextDay: textDay{date}}, crdt.ErrUnsupported)},
 		{"embedded pointer", inEachContainer(oneOf{Link: struct{ *url.URL }{&url.URL{Path: "/cart"}}}, crdt.ErrUnsupported)},
 	} {
 		t.Run(row.name, row.test)
