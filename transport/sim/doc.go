@@ -58,13 +58,13 @@
 //
 // # What the seed decides
 //
-// The same seed gives the same run, with any number of CPUs and with the race detector. If a
+// The same seed gives the same run, also with the race detector, apart from the exceptions below. If a
 // test fails, its log has the command that reproduces the run. The seed decides what the
 // network does, what [World.Rand] returns, and the random numbers that this library draws by
 // default. It does not decide what Go leaves unspecified: which case of a select runs if
 // several are ready, which of two goroutines runs first if their timers fire at the same
 // instant, and what math/rand and crypto/rand return. [docs/simulation.md] shows how to avoid
-// that.
+// that. Goroutines of this library can wake at the same instant too, so the number of CPUs can change a run.
 //
 // # What to know
 //
