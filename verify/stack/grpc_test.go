@@ -48,7 +48,6 @@ func startGRPC(t *testing.T, s *service, config lb.Config, policy retry.Policy) 
 	balancer.Register(builder)
 	guard, err := breaker.New(breaker.Config{})
 	require.NoError(t, err)
-	isRepeatable := func(method string) bool { return method == repeatableMethod }
 	conn, err := grpc.NewClient("stack:///shop", append(builder.DialOptions(),
 		grpc.WithResolvers(servers),
 		grpc.WithContextDialer(s.dial),

@@ -13,7 +13,7 @@ import (
 	"github.com/parley-go/parley/retry"
 )
 
-var allCells = flag.Bool("all", false, "run all cells of the tables with several faulty backends and with DNS, not only a sample")
+var allCells = flag.Bool("all", false, "run all cells of the tables, not only a sample")
 
 // A cell is one run of a client against a service of which some backends have the same fault.
 type cell struct {

@@ -18,6 +18,10 @@
 // If most servers have one of the faults of the last rule, the attempts and the budget run out.
 // "go test ./stack -all -v -run Minority" logs how many repeatable calls fail then. In the worst case,
 // that is 2.4% with two faulty servers of three, 1.8% with three of five, and 35% with four of five.
+//
+// TestSnippetsKeepUpWithRoundRobin runs each snippet that has a balancer beside round robin with the same
+// timeouts and retries, through overloads and faults of modelled servers. A snippet may serve at most 5
+// points less of the calls, during the trouble and after it, except in the cells of knownMisses.
 package stack
 
 import (
