@@ -1,6 +1,10 @@
 package recovery
 
-import "github.com/parley-go/parley/transport/sim"
+import (
+	"slices"
+
+	"github.com/parley-go/parley/transport/sim"
+)
 
 type fault string
 
@@ -11,9 +15,20 @@ const (
 	restart      fault = "restart" // all servers crash, and only the caller starts again at once
 	cold         fault = "cold"    // the traffic begins before the other nodes have ever run
 	stalledDisks fault = "disks"   // of all servers
+	silent       fault = "silent"  // the packets from and to server a are lost; it leads all groups
+	lost         fault = "lost"    // the same for the spare server of the row, which never comes back
 )
 
-var faults = []fault{none, cut, noQuorum, restart, cold, stalledDisks}
+// deadlineFaults meet the callers that have a deadline.
+var deadlineFaults = []fault{none, cut, noQuorum, restart, cold, stalledDisks}
+
+// cancelFaults returns the faults that meet the callers that cancel. The first is that of a run without -grid.
+func (r row) cancelFaults() []fault {
+	if r.spare == "" {
+		return []fault{silent, r.fault, none}
+	}
+	return []fault{lost, silent, r.fault, none}
+}
 
 func (c *cell) beginFault(f fault) {
 	switch f {
@@ -26,12 +41,21 @@ func (c *cell) beginFault(f fault) {
 		c.start(c.caller)
 	case stalledDisks:
 		c.stallDisks(true)
+	case silent:
+		c.silence("a")
+	case lost:
+		c.silence(c.spare)
 	}
+}
+
+func (c *cell) silence(server string) {
+	rest := slices.DeleteFunc(append(c.others(), c.caller), func(name string) bool { return name == server })
+	c.world.Partition([]string{server}, rest)
 }
 
 func (c *cell) endFault(f fault) {
 	switch f {
-	case cut:
+	case cut, silent:
 		c.world.Heal()
 	case noQuorum, restart, cold:
 		c.start(c.servers...)

@@ -13,7 +13,9 @@ type leaseCall func(*lease.Leases) call
 
 func startLeases(n *node) *lease.Leases {
 	host := closeAtStop(n, must(raft.NewHost(raft.HostConfig{Transport: n.listen()})))
-	return closeAtStop(n, must(lease.Start(host, lease.Config{Storage: n.openWAL(), Voters: voters, Logger: quiet})))
+	l := closeAtStop(n, must(lease.Start(host, lease.Config{Storage: n.openWAL(), Voters: voters, Logger: quiet})))
+	n.groups = append(n.groups, l.Node())
+	return l
 }
 
 func leaseMember(n *node) call {
@@ -43,7 +45,10 @@ func release(held *lease.Lease, err error) error {
 func acquire(name keyFunc) leaseCall {
 	return func(l *lease.Leases) call {
 		return func(ctx context.Context, number int) error {
-			deadline, _ := ctx.Deadline()
+			deadline, ok := ctx.Deadline()
+			if !ok {
+				return release(l.Acquire(ctx, name(number)))
+			}
 			return release(l.AcquireWithin(context.Background(), name(number), time.Until(deadline)))
 		}
 	}

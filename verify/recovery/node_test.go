@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/wal"
 	"github.com/parley-go/parley/ring"
 	"github.com/parley-go/parley/transport/sim"
@@ -28,6 +29,7 @@ type node struct {
 	name    string
 	machine *sim.Transport
 	call    call
+	groups  []*raft.Node
 	stops   []func()
 }
 
@@ -36,6 +38,21 @@ func (n *node) stop() {
 	for _, stop := range slices.Backward(n.stops) {
 		stop()
 	}
+}
+
+// leadAllGroups makes the node the leader of its Raft groups.
+func (n *node) leadAllGroups() error {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for _, group := range n.groups {
+		if err := group.Ready(ctx); err != nil {
+			return err
+		}
+		if err := group.TransferLeadership(ctx, n.name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // closeAtStop closes a part when the node stops, and returns that part.
@@ -78,6 +95,17 @@ type keyFunc func(number int) string
 
 func hotKey(int) string          { return "key" }
 func manyKeys(number int) string { return "key" + strconv.Itoa(number) }
+
+// keyOf returns one hot key, which the server owns in newRing and in a cache.
+func keyOf(server string) keyFunc {
+	owners := newRing()
+	for number := 0; ; number++ {
+		key := manyKeys(number)
+		if owner, _ := owners.Owner(key); owner == server {
+			return func(int) string { return key }
+		}
+	}
+}
 
 // unnumbered makes a call of a method that needs only a context.
 func unnumbered(f func(context.Context) error) call {

@@ -23,7 +23,9 @@ func (constantMachine) Snapshot() (func(io.Writer) error, error) {
 
 func startRaft(n *node) *raft.Node {
 	config := raft.Config{Transport: n.listen(), Storage: n.openWAL(), Voters: voters, StateMachine: constantMachine{}, Logger: quiet}
-	return closeAtStop(n, must(raft.Start(config)))
+	r := closeAtStop(n, must(raft.Start(config)))
+	n.groups = append(n.groups, r)
+	return r
 }
 
 func raftMember(n *node) call {
@@ -118,15 +120,18 @@ func inSession(open func(context.Context) (*raft.Session, error)) call {
 }
 
 func startServer(n *node) *server.Server {
-	return closeAtStop(n, must(server.Start(server.Config{
+	s := closeAtStop(n, must(server.Start(server.Config{
 		Cluster: "orders", Name: n.name, Voters: voters, Seeds: []string{"a:7946", "b:7946", "c:7946"},
 		Dir: "/data", Plaintext: true, Machine: n.machine, Logger: quiet, Raft: raft.Config{StateMachine: constantMachine{}},
 	})))
+	n.groups = append(n.groups, s.Node, s.Leases.Node())
+	return s
 }
 
 func serverPropose(n *node) call { return withOrder(startServer(n).Propose) }
 
 func groupPropose(n *node) call {
 	group := must(startServer(n).StartGroup(raft.Config{Group: "shard", Voters: voters, StateMachine: constantMachine{}}))
+	n.groups = append(n.groups, group)
 	return withOrder(group.Propose)
 }

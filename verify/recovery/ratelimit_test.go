@@ -13,15 +13,27 @@ import (
 // ampleLimit is above the rate of all rows.
 var ampleLimit = ratelimit.Per(1000, time.Second)
 
-func sharedTake(n *node) call {
-	config := shared.Config{Transport: n.listen(), Ring: newRing(), Limit: ampleLimit, Burst: 1000, FailClosed: true}
-	l := closeAtStop(n, must(shared.Start(config)))
-	return func(ctx context.Context, number int) error {
-		decision, err := l.Take(ctx, manyKeys(number%6), 1)
-		if err == nil && !decision.Allowed {
-			return errors.New("the limiter has denied the call")
+// A fallback says what a limiter does without the owner of a key.
+type fallback bool
+
+const (
+	failClosed fallback = true
+	useShare   fallback = false
+)
+
+func sixKeys(number int) string { return manyKeys(number % 6) }
+
+func sharedTake(key keyFunc, f fallback) program {
+	return func(n *node) call {
+		config := shared.Config{Transport: n.listen(), Ring: newRing(), Limit: ampleLimit, Burst: 1000, FailClosed: f == failClosed}
+		l := closeAtStop(n, must(shared.Start(config)))
+		return func(ctx context.Context, number int) error {
+			decision, err := l.Take(ctx, key(number), 1)
+			if err == nil && !decision.Allowed {
+				return errors.New("the limiter has denied the call")
+			}
+			return err
 		}
-		return err
 	}
 }
 
