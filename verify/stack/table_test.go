@@ -16,8 +16,7 @@
 // flag -all runs every case.
 //
 // If most servers have one of the faults of the last rule, the attempts and the budget run out.
-// "go test ./stack -all -v -run Minority" logs how many repeatable calls fail then. In the worst case,
-// that is 2.4% with two faulty servers of three, 1.8% with three of five, and 35% with four of five.
+// "go test ./stack -all -v -run Minority" logs how many repeatable calls fail then.
 //
 // TestSnippetsKeepUpWithRoundRobin runs each snippet that has a balancer beside round robin with the same
 // timeouts and retries, through overloads and faults of modelled servers. A snippet may serve at most 5
