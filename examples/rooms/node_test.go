@@ -17,6 +17,7 @@ const takeoverTime = lease.DefaultTTL + 2*time.Second
 
 var fourNodes = []string{"a", "b", "c", "d"}
 
+// With a healthy database, a rollout may fail at most 0.5% of the requests.
 func TestRollout(t *testing.T) {
 	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
 		r := runFleet(t, seed, intact, fourNodes, (*fleet).rollOut)
