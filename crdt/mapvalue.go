@@ -30,7 +30,7 @@ const fewChanges = 16
 func (s *dotChanges[V]) isLong() bool { return len(s.list) > fewChanges }
 
 // mergedChanges returns a value in an ORMap. A view is a shallow copy of it, and may only make
-// changes that it has passed to recordInMap.
+// changes that it has passed to recordInMap or replaceInMap.
 func mergedChanges[V State[V]](parent *causalCRDT) V {
 	s := parent.store.(*dotChanges[V])
 	if s.isLong() {
@@ -71,9 +71,31 @@ func recordInMap[V State[V]](parent *causalCRDT, delta V) {
 	}
 }
 
+// replaceInMap is like recordInMap, but the change replaces all others that this replica has seen.
+func replaceInMap[V State[V]](parent *causalCRDT, delta V) {
+	if parent != nil {
+		parent.mustBeWritable()
+		parent.store.(*dotChanges[V]).replace(parent, copyOf(delta))
+	}
+}
+
+// onlyChange returns a store with one change.
+func onlyChange[V State[V]](change dotValue[V]) *dotChanges[V] {
+	return &dotChanges[V]{dotValues: dotValues[V]{[]dotValue[V]{change}}}
+}
+
+func (s *dotChanges[V]) replace(parent *causalCRDT, value V) {
+	change := dotValue[V]{parent.newDot(), value}
+	delta := newDelta(onlyChange(change))
+	delta.shared.context.add(s.dots()...)
+	delta.shared.context.add(change.dot)
+	*s = *onlyChange(change)
+	parent.passToParent(delta)
+}
+
 func (s *dotChanges[V]) record(parent *causalCRDT, value V) {
 	change := dotValue[V]{parent.newDot(), value}
-	delta := newDelta(&dotChanges[V]{dotValues: dotValues[V]{[]dotValue[V]{change}}})
+	delta := newDelta(onlyChange(change))
 	if s.isLong() && len(s.list) < s.dropAt {
 		s.insert(change)
 	} else {
