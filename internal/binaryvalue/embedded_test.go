@@ -1,0 +1,104 @@
+package binaryvalue_test
+
+// An inherited encoder omits the fields beside its type. These tests vary the methods of that type, the
+// depth of the field, and what the decoder does with it.
+
+import (
+	"net/netip"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+)
+
+// An encodedID has only an encoder.
+type encodedID string
+
+func (id encodedID) MarshalBinary() ([]byte, error) { return []byte(id), nil }
+
+// A decodedID has only a decoder.
+type decodedID string
+
+func (id *decodedID) UnmarshalBinary(data []byte) error {
+	*id = decodedID(data)
+	return nil
+}
+
+type withOwnDecoder struct {
+	encodedID
+	Name string
+}
+
+func (w *withOwnDecoder) UnmarshalBinary(data []byte) error {
+	w.encodedID = encodedID(data)
+	return nil
+}
+
+type withOwnEncoder struct {
+	decodedID
+	Name string
+}
+
+func (w withOwnEncoder) MarshalBinary() ([]byte, error) { return []byte(w.decodedID), nil }
+
+// A withDefault loads the same name, whichever it had.
+type withDefault event
+
+func (w *withDefault) UnmarshalBinary(data []byte) error {
+	w.Name = "unknown"
+	return w.Time.UnmarshalBinary(data)
+}
+
+func TestLostFieldIsRefused(t *testing.T) {
+	t.Run("beside an encoder", isRefused(withOwnDecoder{"u1", "Ann"}))
+	t.Run("beside an encoder, embedded again", isRefused(struct{ withOwnDecoder }{withOwnDecoder{"u1", "Ann"}}))
+	t.Run("beside a decoder", isRefused(withOwnEncoder{"u1", "Ann"}))
+	t.Run("beside a decoder, embedded again", isRefused(struct{ withOwnEncoder }{withOwnEncoder{"u1", "Ann"}}))
+	t.Run("replaced by a default", isRefused(withDefault{someDay, "Ann"}))
+}
+
+type period struct {
+	time.Time
+	End time.Time
+}
+
+// A shift derives a field at each depth, in the zone of its start.
+type shift struct {
+	period
+	Next time.Time
+}
+
+func (s *shift) UnmarshalBinary(data []byte) error {
+	err := s.Time.UnmarshalBinary(data)
+	s.End = s.Add(time.Hour)
+	s.Next = s.Add(24 * time.Hour)
+	return err
+}
+
+type rule struct {
+	netip.Prefix
+	Match func(netip.Addr) bool
+}
+
+// An allowRule derives a field that never equals itself.
+type allowRule struct{ rule }
+
+func (a *allowRule) UnmarshalBinary(data []byte) error {
+	err := a.Prefix.UnmarshalBinary(data)
+	a.Match = a.Contains
+	return err
+}
+
+func TestDerivedFieldIsNotRefused(t *testing.T) {
+	t.Run("equal times", func(t *testing.T) {
+		start := someDay.In(time.FixedZone("CET", 3600))
+		saved := shift{period{start, start.Add(time.Hour)}, start.Add(24 * time.Hour)}
+		loaded := reloaded(t, saved)
+		require.True(t, loaded.End.Equal(saved.End))
+		require.True(t, loaded.Next.Equal(saved.Next))
+	})
+	t.Run("a function, saved again", func(t *testing.T) {
+		loaded := reloaded(t, allowRule{rule{Prefix: netip.MustParsePrefix("10.0.0.0/8")}})
+		require.True(t, reloaded(t, loaded).Match(netip.MustParseAddr("10.1.2.3")))
+	})
+}
