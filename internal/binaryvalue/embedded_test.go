@@ -5,6 +5,7 @@ package binaryvalue_test
 
 import (
 	"net/netip"
+	"net/url"
 	"testing"
 	"time"
 
@@ -49,12 +50,25 @@ func (w *withDefault) UnmarshalBinary(data []byte) error {
 	return w.Time.UnmarshalBinary(data)
 }
 
+// A bookmark has a default too, beside a type that cannot be loaded alone.
+type bookmark struct {
+	link
+	Title string
+}
+
+func (b *bookmark) UnmarshalBinary(data []byte) (err error) {
+	b.Title = "untitled"
+	b.URL, err = url.Parse(string(data))
+	return err
+}
+
 func TestLostFieldIsRefused(t *testing.T) {
 	t.Run("beside an encoder", isRefused(withOwnDecoder{"u1", "Ann"}))
 	t.Run("beside an encoder, embedded again", isRefused(struct{ withOwnDecoder }{withOwnDecoder{"u1", "Ann"}}))
 	t.Run("beside a decoder", isRefused(withOwnEncoder{"u1", "Ann"}))
 	t.Run("beside a decoder, embedded again", isRefused(struct{ withOwnEncoder }{withOwnEncoder{"u1", "Ann"}}))
 	t.Run("replaced by a default", isRefused(withDefault{someDay, "Ann"}))
+	t.Run("replaced by a default, beside a pointer", isRefused(bookmark{link{&url.URL{Path: "/cart"}}, "Cart"}))
 }
 
 type period struct {
@@ -89,7 +103,24 @@ func (a *allowRule) UnmarshalBinary(data []byte) error {
 	return err
 }
 
+// A siteBookmark derives the fields at both depths from its URL.
+type siteBookmark struct {
+	bookmark
+	Site string
+}
+
+func (b *siteBookmark) UnmarshalBinary(data []byte) error {
+	if err := b.bookmark.UnmarshalBinary(data); err != nil {
+		return err
+	}
+	b.Title = b.Path
+	b.Site = b.Host
+	return nil
+}
+
 func TestDerivedFieldIsNotRefused(t *testing.T) {
+	cart := link{&url.URL{Scheme: "https", Host: "shop.test", Path: "/cart"}}
+	t.Run("beside a pointer", comesBack(siteBookmark{bookmark{cart, "/cart"}, "shop.test"}))
 	t.Run("equal times", func(t *testing.T) {
 		start := someDay.In(time.FixedZone("CET", 3600))
 		saved := shift{period{start, start.Add(time.Hour)}, start.Add(24 * time.Hour)}
