@@ -133,3 +133,30 @@ func TestDerivedFieldIsNotRefused(t *testing.T) {
 		require.True(t, reloaded(t, loaded).Match(netip.MustParseAddr("10.1.2.3")))
 	})
 }
+
+// A countedPage embeds the page before it, and counts the calls of its encoder.
+type countedPage struct {
+	*url.URL
+	History
+	calls *int
+}
+
+type History struct{ Previous *countedPage }
+
+func (p *countedPage) AppendBinary(b []byte) ([]byte, error) {
+	*p.calls++
+	return append(b, "/cart"...), nil
+}
+
+func (*countedPage) UnmarshalBinary([]byte) error { return nil }
+
+func TestCheckEncodesEachLinkOfAChainOnce(t *testing.T) {
+	const length = 10
+	var last *countedPage
+	calls := 0
+	for range length {
+		last = &countedPage{&url.URL{}, History{last}, &calls}
+	}
+	mustEncode(t, last)
+	require.Equal(t, length, calls)
+}
