@@ -134,6 +134,28 @@ func TestDerivedFieldIsNotRefused(t *testing.T) {
 	})
 }
 
+// A numberedLink declares its encoder, but inherits the decoder of a pointer.
+type numberedLink struct{ link }
+
+func (numberedLink) AppendBinary(b []byte) ([]byte, error) { return append(b, '1'), nil }
+
+func TestDecoderOfANilPointerIsRefusedAtEachDepth(t *testing.T) {
+	t.Run("two", isRefused(numberedLink{link{&url.URL{}}}))
+	t.Run("three", isRefused(struct{ numberedLink }{numberedLink{link{&url.URL{}}}}))
+}
+
+func TestEmptyFieldHasNothingToLose(t *testing.T) {
+	type tagged struct {
+		time.Time
+		Tags   []string
+		Labels map[string]string
+	}
+	type post struct{ tagged }
+	empty := post{tagged{someDay, []string{}, map[string]string{}}}
+	require.Equal(t, post{tagged{Time: someDay}}, reloaded(t, empty))
+	requireRefused(t, post{tagged{Time: someDay, Tags: []string{"new"}}}, "Tags")
+}
+
 // A countedPage embeds the page before it, and counts the calls of its encoder.
 type countedPage struct {
 	*url.URL
