@@ -144,7 +144,7 @@ func TestDecoderOfANilPointerIsRefusedAtEachDepth(t *testing.T) {
 	t.Run("three", isRefused(struct{ numberedLink }{numberedLink{link{&url.URL{}}}}))
 }
 
-func TestEmptyFieldHasNothingToLose(t *testing.T) {
+func TestTrialLoadMayTurnAnEmptyFieldIntoNil(t *testing.T) {
 	type tagged struct {
 		time.Time
 		Tags   []string
