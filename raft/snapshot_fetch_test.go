@@ -583,7 +583,14 @@ func TestSnapshotsUnderFaults(t *testing.T) {
 					}
 				})
 			}
-			for range 25 {
+			fetched := func() (sum uint64) {
+				for _, node := range d.nodes {
+					sum += node.Stats().Fetched
+				}
+				return sum
+			}
+			// A new group needs all its voters, so the first faults can keep it from starting.
+			for faults := 0; faults < 25 || faults < 250 && fetched() == 0; faults++ {
 				time.Sleep(time.Duration(rnd.Int64N(int64(2 * time.Second))))
 				victim := all[rnd.IntN(5)]
 				others := slices.DeleteFunc(slices.Clone(all), func(n string) bool { return n == victim })
@@ -603,17 +610,15 @@ func TestSnapshotsUnderFaults(t *testing.T) {
 			clients.Wait()
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 			defer cancel()
-			fetched := uint64(0)
 			for _, name := range all {
 				require.NoError(t, d.nodes[name].Barrier(ctx), "%s: %+v", name, d.nodes[name].Status())
 				require.NoError(t, d.nodes[name].Status().Failure)
-				fetched += d.nodes[name].Stats().Fetched
 			}
 			d.waitFor("the same", time.Minute, func() bool {
 				return !slices.ContainsFunc(all, func(name string) bool { return d.states[name].count() != d.states["a"].count() })
 			})
-			t.Logf("%d commands, %d fetched", d.states["a"].count(), fetched)
-			require.Positive(t, fetched)
+			t.Logf("%d commands, %d fetched", d.states["a"].count(), fetched())
+			require.Positive(t, fetched())
 		})
 	})
 }
