@@ -35,9 +35,9 @@ func hasDecoder(t reflect.Type) bool {
 
 // survivesNil is for a type that decodesThroughNil, and so is always loaded as its zero value. It reports
 // whether that loses nothing of encoded, as for a type whose methods leave it out on purpose.
-func survivesNil(t reflect.Type, encoded []byte, depth int) bool {
-	loaded, loads := tryToLoad(t, encoded, depth)
-	return loads && hasEncoding(loaded, encoded, depth)
+func survivesNil(r reflect.Value, encoded []byte, depth int) bool {
+	loaded, loads := tryToLoad(r.Type(), encoded, depth)
+	return loads && (r.IsZero() || hasEncoding(loaded, encoded, depth))
 }
 
 // findLostField returns one of the omitted fields that a successful load leaves zero. Another value is no

@@ -4,6 +4,7 @@ package binaryvalue_test
 // tests say for which structs a save calls it, and what follows if it fails.
 
 import (
+	"crypto/rand"
 	"errors"
 	"net/url"
 	"testing"
@@ -173,11 +174,17 @@ func (*scratch) MarshalBinary() ([]byte, error) { return nil, nil }
 
 func (*scratch) UnmarshalBinary([]byte) error { return nil }
 
+// A salted never has the same encoding twice.
+type salted struct{ *scratch }
+
+func (salted) MarshalBinary() ([]byte, error) { return []byte(rand.Text()), nil }
+
 func TestDecoderThatAcceptsNilMustLoseNothingThatWasEncoded(t *testing.T) {
 	type user struct{ *nickname }
 	type worker struct{ *scratch }
 	t.Run("encoded", isRefused(user{&nickname{"Ann"}}))
 	t.Run("nil", comesBack(user{}))
+	t.Run("nil with several encodings", comesBack(salted{}))
 	t.Run("left out on purpose", func(t *testing.T) {
 		require.Zero(t, reloaded(t, worker{&scratch{[]byte("temporary")}}))
 	})
