@@ -30,7 +30,11 @@ func decodesThroughNil(t reflect.Type) bool {
 }
 
 func hasDecoder(t reflect.Type) bool {
-	return t.Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]())
+	if t.Kind() == reflect.Interface {
+		return t.Implements(reflect.TypeFor[encoding.BinaryUnmarshaler]())
+	}
+	_, ok := reflect.Zero(t).Interface().(encoding.BinaryUnmarshaler) // Implements would search all methods each time
+	return ok
 }
 
 // survivesNil is for a type that decodesThroughNil, and so is always loaded as its zero value. It reports
