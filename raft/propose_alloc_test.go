@@ -26,3 +26,16 @@ func TestProposeAllocatesOnlyTheCopiesOfTheFollowers(t *testing.T) {
 		require.LessOrEqual(t, allocs, 2.0)
 	})
 }
+
+func TestBarrierWithoutABacklogAllocatesOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		leader := startCluster(t, raft.Config{StateMachine: &counter{}}, "a").leader()
+		ctx := t.Context()
+		allocs := testing.AllocsPerRun(200, func() {
+			if err := leader.Barrier(ctx); err != nil {
+				t.Error(err)
+			}
+		})
+		require.LessOrEqual(t, allocs, 1.0)
+	})
+}
