@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        include: # all default steps of .ci/run, as its step workflow checks
+        include: # the default steps of .ci/run and those of rest, as its step workflow checks
           - { name: source, steps: platforms vet lint workflow api tidy }
           - { name: race detector, steps: race }
           - { name: library, steps: format golden test sync-delay newest-go 32bit windows fuzz bench }
