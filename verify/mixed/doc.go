@@ -1,5 +1,6 @@
-// Package mixed lets replicas of a CRDT run in two releases, as they do during a rolling upgrade.
+// Package mixed lets two releases work together, as they do during a rolling upgrade: replicas of a CRDT,
+// and the sender of Raft commands with its leader.
 //
 // ".ci/run upgrade" builds these tests against the last release, and passes that binary with the flag
-// -released-replica. The two processes exchange only encodings. Without the flag, the tests are skipped.
+// -released-replica. The processes exchange only encodings and messages. Without the flag, the tests are skipped.
 package mixed
