@@ -90,10 +90,18 @@ func (m *machine) apply(command []byte) uint64 {
 //
 // This table shows the cost of the protocol alone: the logs are in memory, each run has a new group, and
 // snapshots are switched off for all.
+//
+// The column parley uses Node.Propose. In parley-session, all callers share one Session, as those of
+// Server.Propose do. A session applies each command exactly once, and has at most 64 commands in flight,
+// so further callers wait. That column does not count for the lead.
 func BenchmarkPropose(b *testing.B) {
 	for _, size := range []int{16, 1 << 10} {
 		for _, callers := range []int{1, 64, 1024} {
-			for _, i := range impls {
+			columns := impls
+			if callers > 1 {
+				columns = slices.Insert(slices.Clone(impls), 1, impl{"parley-session", startParleySession})
+			}
+			for _, i := range columns {
 				b.Run(fmt.Sprintf("store=memory/size=%d/callers=%d/impl=%s", size, callers, i.name), func(b *testing.B) {
 					propose(b, i, size, callers)
 				})

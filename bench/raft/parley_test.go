@@ -77,6 +77,32 @@ func startParley(s settings) (cluster, error) {
 	return c, nil
 }
 
+// A sessionCluster proposes through one session of its first leader.
+type sessionCluster struct {
+	*parleyCluster
+	session *raft.Session
+}
+
+func startParleySession(s settings) (cluster, error) {
+	started, err := startParley(s)
+	if err != nil {
+		return nil, err
+	}
+	c := sessionCluster{parleyCluster: started.(*parleyCluster)}
+	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
+	defer cancel()
+	if err := started.Propose(ctx, nil); err != nil { // finds the leader
+		return nil, err
+	}
+	c.session, err = c.lead.Load().NewSession(ctx)
+	return c, err
+}
+
+func (c sessionCluster) Propose(ctx context.Context, command []byte) error {
+	_, err := c.session.Propose(ctx, command)
+	return err
+}
+
 func startParleyGroups(b *testing.B, dir string, count int) (all groups) {
 	clusters := make([]parleyCluster, count)
 	network := mem.NewNetwork()
