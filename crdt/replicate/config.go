@@ -73,6 +73,9 @@ type Config struct {
 	// MaxValueBytes is the encoded size beyond which Update refuses to grow a value. Default 16 MiB;
 	// 1 KiB to 64 MiB. Concurrent updates can exceed both limits, because a node accepts what its
 	// peers have accepted. Status.LimitReason warns from three quarters of each.
+	//
+	// At the limit, each refused update encodes and decodes the whole value, and other calls for that
+	// name wait meanwhile. To make room, stop the writers, remove elements without a deadline, or call Delete.
 	MaxValueBytes int
 	// HistoryBytes is the memory for the newest deltas of all nodes. A peer that has missed more
 	// copies whole values. Default 16 MiB; 1 KiB to 1 GiB.
