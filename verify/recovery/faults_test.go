@@ -10,13 +10,16 @@ type fault string
 
 const (
 	none         fault = "none"
-	cut          fault = "cut"     // the packets between the caller and all other nodes are lost
-	noQuorum     fault = "quorum"  // servers a and b are down
-	restart      fault = "restart" // all servers crash, and only the caller starts again at once
-	cold         fault = "cold"    // the traffic begins before the other nodes have ever run
-	stalledDisks fault = "disks"   // of all servers
-	silent       fault = "silent"  // the packets from and to server a are lost; it leads all groups
-	lost         fault = "lost"    // the same for the spare server of the row, which never comes back
+	cut          fault = "cut"       // the packets between the caller and all other nodes are lost
+	noQuorum     fault = "quorum"    // servers a and b are down
+	restart      fault = "restart"   // all servers crash, and only the caller starts again at once
+	cold         fault = "cold"      // the traffic begins before the other nodes have ever run
+	stalledDisks fault = "disks"     // of all servers
+	silent       fault = "silent"    // the packets from and to server a are lost; it leads all groups
+	lost         fault = "lost"      // the same for the spare server of the row, which never comes back
+	ownDisk      fault = "own-disk"  // the disk of the caller stalls
+	peerDisk     fault = "peer-disk" // the disk of server a stalls
+	stalledApply fault = "apply"     // the state machines of all servers stall, and their logs work
 )
 
 // deadlineFaults meet the callers that have a deadline.
@@ -41,6 +44,12 @@ func (c *cell) beginFault(f fault) {
 		c.start(c.caller)
 	case stalledDisks:
 		c.stallDisks(true)
+	case ownDisk:
+		c.world.SetDisk(c.caller, sim.DiskFaults{Stalled: true})
+	case peerDisk:
+		c.world.SetDisk("a", sim.DiskFaults{Stalled: true})
+	case stalledApply:
+		c.disksStalled.Store(true)
 	case silent:
 		c.silence("a")
 	case lost:
@@ -61,6 +70,12 @@ func (c *cell) endFault(f fault) {
 		c.start(c.servers...)
 	case stalledDisks:
 		c.stallDisks(false)
+	case ownDisk:
+		c.world.SetDisk(c.caller, sim.DiskFaults{})
+	case peerDisk:
+		c.world.SetDisk("a", sim.DiskFaults{})
+	case stalledApply:
+		c.disksStalled.Store(false)
 	}
 }
 

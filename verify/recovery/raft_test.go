@@ -21,8 +21,10 @@ func (constantMachine) Snapshot() (func(io.Writer) error, error) {
 	return func(w io.Writer) error { return errorOf(w.Write(order)) }, nil
 }
 
-func startRaft(n *node) *raft.Node {
-	config := raft.Config{Transport: n.listen(), Storage: n.openWAL(), Voters: voters, StateMachine: constantMachine{}, Logger: quiet}
+func startRaft(n *node) *raft.Node { return startRaftWith(n, constantMachine{}) }
+
+func startRaftWith(n *node, m raft.StateMachine) *raft.Node {
+	config := raft.Config{Transport: n.listen(), Storage: n.openWAL(), Voters: voters, StateMachine: m, Logger: quiet}
 	r := closeAtStop(n, must(raft.Start(config)))
 	n.groups = append(n.groups, r)
 	return r
@@ -119,10 +121,12 @@ func inSession(open func(context.Context) (*raft.Session, error)) call {
 	}
 }
 
-func startServer(n *node) *server.Server {
+func startServer(n *node) *server.Server { return startServerWith(n, constantMachine{}) }
+
+func startServerWith(n *node, m raft.StateMachine) *server.Server {
 	s := closeAtStop(n, must(server.Start(server.Config{
 		Cluster: "orders", Name: n.name, Voters: voters, Seeds: []string{"a:7946", "b:7946", "c:7946"},
-		Dir: "/data", Plaintext: true, Machine: n.machine, Logger: quiet, Raft: raft.Config{StateMachine: constantMachine{}},
+		Dir: "/data", Plaintext: true, Machine: n.machine, Logger: quiet, Raft: raft.Config{StateMachine: m},
 	})))
 	n.groups = append(n.groups, s.Node, s.Leases.Node())
 	return s

@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/parley-go/parley/breaker"
 )
 
 var grid = flag.Bool("grid", false, "run each row with all faults and all settings")
@@ -33,7 +35,7 @@ var rows = []row{
 	{name: "tcp.Identify", near: 50, far: 50, fault: cut, server: echo, client: tcpIdentify},
 	// A balancer ignores cancelled calls on purpose, so it keeps a silent backend, and has no spare.
 	{name: "lb.Run", near: 200, far: 100, fault: restart, server: echo, client: balanced},
-	{name: "breaker.Bulkhead", near: 200, far: 100, fault: cut, server: echo, client: bulkhead},
+	{name: "breaker.Bulkhead", near: 200, far: 100, fault: cut, server: echo, client: bulkhead(breaker.BulkheadConfig{})},
 	{name: "retry.Deduplicator", near: 200, far: 100, fault: cut, server: echo, client: deduplicated},
 	{name: "gossip.Ready", near: 50, far: 50, fault: cold, spare: "a", server: gossipReady},
 
