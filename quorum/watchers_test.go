@@ -3,7 +3,6 @@ package quorum_test
 import (
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -67,8 +66,13 @@ func TestWaitingWritesOfAKeyDoNotAllReadItAgain(t *testing.T) {
 func TestNewWritesOfAKeyDoNotStarveWaitingOnes(t *testing.T) {
 	sim.Run(t, sim.Config{Seed: 1, Faults: fastLinks}, func(w *sim.World) {
 		t, c := w.T(), newWorld(w, siblings(quorum.Config{}), abc...)
+		var mu sync.Mutex
+		random := w.Rand("disks")
 		c.changing = func(string, *quorum.Memory, string, quorum.Record) {
-			time.Sleep(7500*time.Microsecond + rand.N(5*time.Millisecond))
+			mu.Lock()
+			jitter := time.Duration(random.Int64N(int64(5 * time.Millisecond)))
+			mu.Unlock()
+			time.Sleep(7500*time.Microsecond + jitter)
 		}
 		c.join(abc...)
 		c.stop("c", false)
@@ -87,6 +91,21 @@ func TestNewWritesOfAKeyDoNotStarveWaitingOnes(t *testing.T) {
 		}
 		writers.Wait()
 		require.LessOrEqual(t, failed.Load(), int64(3), "failed writes")
+	})
+}
+
+// The key can take about 55 writes a second from so far. In a queue, each waiting write would have an old
+// clock, and their values would reach MaxSiblings.
+func TestAKeyAtItsCapacityDoesNotFillWithSiblings(t *testing.T) {
+	const rate, writes = 70, 600
+	farLinks := sim.Faults{Delay: sim.Uniform(32*time.Millisecond, 48*time.Millisecond)}
+	simulateClient(t, quorum.Config{}, farLinks, func(t *testing.T, c *world, _ *filter) {
+		var calls sync.WaitGroup
+		for i := range writes {
+			calls.Go(func() { assert.NotErrorIs(t, c.readAndPutCart(t.Context(), "client", key(i)), quorum.ErrTooManySiblings) })
+			time.Sleep(time.Second / rate)
+		}
+		calls.Wait()
 	})
 }
 
@@ -166,7 +185,7 @@ func TestSmallWritesPassALargeOneThatWaitsForRoom(t *testing.T) {
 func TestWaitingWritesOfAKeyEndAfterClose(t *testing.T) {
 	simulateSlowDisks(t, 10*time.Millisecond, func(t *testing.T, c *world) {
 		var calls sync.WaitGroup
-		for i := range 60 {
+		for i := range 200 {
 			via := []string{"a", "b", "c", "client"}[i%4]
 			calls.Go(func() { _ = c.carts[via].Put(t.Context(), "k", []byte(key(i)), nothingSeen) })
 		}
