@@ -51,3 +51,12 @@ func (c *Core) wasMember() bool {
 		slices.ContainsFunc(c.memberships, func(m membershipEntry) bool { return m.Contains(c.config.ID) })
 	return r.wasMember
 }
+
+// isRemovedPeer reports whether the removal of a peer is committed. A follower keeps such a peer,
+// because as the next leader it has to tell the peer of its removal.
+func (c *Core) isRemovedPeer(p *peer) bool {
+	if c.MembershipChanging() || c.Membership().Contains(p.name) {
+		return false
+	}
+	return !slices.ContainsFunc(c.leaderState.joiningVoters, func(v joiningVoter) bool { return v.name == p.name })
+}
