@@ -42,7 +42,7 @@ func serve(ctx context.Context) error {
 	state := &stock{}
 	config := server.Config{Cluster: "stock", Raft: raft.Config{StateMachine: state, CheckCommand: checkCommand}}
 	config.RegisterFlags(flag.CommandLine)
-	httpAddress := flag.String("http", ":8080", "`address` of the API, the probes and the metrics")
+	httpAddress := flag.String("http", ":8080", "`address` of the API, the probes and the metrics; the default listens on all interfaces, without authentication")
 	adminAddress := flag.String("admin", "127.0.0.1:7070", "`address` of the status page; changes need $PARLEY_TOKEN")
 	flag.Parse()
 	if flag.NArg() > 0 {
