@@ -201,3 +201,71 @@ func TestReportInvalid(t *testing.T) {
 		require.ErrorContains(t, err, text)
 	}
 }
+
+// checkThatTakes returns a check that succeeds after d, unless its context ends first.
+func checkThatTakes(d time.Duration) func(context.Context) error {
+	return func(ctx context.Context) error {
+		select {
+		case <-time.After(d):
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+}
+
+// A Kubernetes probe and a Checker give up after a second.
+func TestReportWaitsLessForOptionalDependencies(t *testing.T) {
+	const ms = time.Millisecond
+	optional := func(name string, d time.Duration) lb.Dependency {
+		return lb.Dependency{Name: name, Optional: true, Check: checkThatTakes(d)}
+	}
+	slowDB := lb.Dependency{Name: "db", Check: checkThatTakes(900 * ms)}
+	for _, tt := range []struct {
+		name         string
+		timeout      time.Duration
+		dependencies []lb.Dependency
+		status       string
+		takes        time.Duration
+	}{
+		{"silent ones share the wait", 0, []lb.Dependency{optional("cache", time.Hour), optional("mail", time.Hour)}, "warn", 500 * ms},
+		{"a set Timeout applies to them", time.Second, []lb.Dependency{optional("cache", 900*ms)}, "pass", 900 * ms},
+		{"before a slow required one", 0, []lb.Dependency{optional("cache", 400*ms), slowDB}, "pass", 900 * ms},
+		{"after a slow required one", 0, []lb.Dependency{slowDB, optional("cache", 400*ms)}, "pass", 900 * ms},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newReport(t, lb.ReportConfig{Timeout: tt.timeout}, tt.dependencies...)
+				defer r.Close()
+				for range 3 {
+					began := time.Now()
+					code, resp := get(t, r.Readiness())
+					require.Equal(t, 200, code)
+					require.Equal(t, tt.status, resp.Status)
+					require.Equal(t, tt.takes, time.Since(began))
+					time.Sleep(10 * time.Second)
+				}
+			})
+		})
+	}
+}
+
+// A check that must connect first would never succeed if it ended with the response.
+func TestOptionalCheckKeepsItsWholeTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		connect := 800 * time.Millisecond
+		r := newReport(t, lb.ReportConfig{}, lb.Dependency{Name: "cache", Optional: true, Check: func(ctx context.Context) error {
+			if err := checkThatTakes(connect)(ctx); err != nil {
+				return err
+			}
+			connect = 0
+			return nil
+		}})
+		defer r.Close()
+		for _, want := range []string{"warn", "pass"} {
+			_, resp := get(t, r.Readiness())
+			require.Equal(t, want, resp.Status)
+			time.Sleep(10 * time.Second)
+		}
+	})
+}
