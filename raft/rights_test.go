@@ -3,6 +3,7 @@ package raft_test
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -52,6 +53,37 @@ func TestWhatANonMemberMayRequest(t *testing.T) {
 		require.EqualValues(t, denied, a.Stats().Denied)
 		require.Equal(t, before.Term, a.Status().Term)
 		require.Equal(t, before.Membership, a.Status().Membership)
+	})
+}
+
+func TestRemovedNodeGetsNoSnapshotOrHashUntilItIsAddedAgain(t *testing.T) {
+	simulate(t, noFaults, raft.Config{Voters: abc}, func(t *testing.T, s *simulatedGroup) {
+		ctx, cancel := timeout(s, time.Minute)
+		defer cancel()
+		s.start(abc...)
+		d := peer.Requester{Transport: s.Join("d"), Closed: ctx}
+		denials := func(q peer.Request) (nodes []string) {
+			for _, node := range abc {
+				_, err := d.Call(ctx, peer.Target{Node: node, Service: "raft", Timeout: time.Second}, &q)
+				if errors.Is(err, transport.ErrDenied) {
+					nodes = append(nodes, node)
+				}
+			}
+			return nodes
+		}
+		for _, step := range []struct {
+			members raft.Membership
+			denials []string
+		}{
+			{withLearner("d"), nil},
+			{raft.Membership{Voters: abc}, abc},
+			{withLearner("d"), nil},
+		} {
+			require.NoError(t, s.leader().Reconfigure(ctx, step.members))
+			s.pass(time.Second)
+			require.Equal(t, step.denials, denials(peer.Request{Op: peer.OpSnapshot}))
+			require.Equal(t, step.denials, denials(peer.Request{Op: peer.OpHash}))
+		}
 	})
 }
 
