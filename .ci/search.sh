@@ -76,7 +76,7 @@ step_long() {
 	go -C pubsub/jetstream test -count=1 -timeout 1h -parallel 8 . -faults 500 -oldgroups
 	search_kafka
 	need redis-server redis-server
-	go -C examples test -count=1 ./kv -run AsInRedis -patterns 20000
+	go -C examples test -count=1 ./kv -run AsInRedis -patterns 20000 -inline 20000
 	go -C quorum/bolt test -count=1 -timeout 1h -run NoWrongBit . -bolt.step 1
 	go -C verify test -count=1 -timeout 1h -run Large ./durable -large
 	go test -count=1 -timeout 1h ./quorum -run '^(TestTheCostOfRepairDependsOnTheDifference|TestStalenessMatchesThePaper)$' -long

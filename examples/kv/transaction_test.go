@@ -86,6 +86,39 @@ func TestLargestTransaction(t *testing.T) {
 	require.Equal(t, 10, strings.Count(reply, "-ERR the values of one transaction have at most 1048576 bytes\r\n"))
 }
 
+// Redis would do these writes, so a client expects no partial result.
+func TestWriteOutsideTheLimitsAbortsATransaction(t *testing.T) {
+	commands := startRaftCluster(t, "a").nodes["a"].server.commands
+	longKey, longValue := strings.Repeat("k", maxKey+1), strings.Repeat("v", maxValue+1)
+	for _, c := range []struct {
+		name    string
+		command []string
+		aborts  bool
+	}{
+		{"long value", []string{"SET", "final", longValue}, true},
+		{"long value among several", []string{"MSET", "other", "v", "final", longValue}, true},
+		{"long key", []string{"INCR", longKey}, true},
+		{"empty key", []string{"SET", "", "v"}, true},
+		{"read of a long key", []string{"GET", longKey}, false},
+		{"value that would grow too long", []string{"SETRANGE", "final", fmt.Sprint(maxValue), "v"}, false},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			client := &client{}
+			execute := func(words ...string) string { return executeAs(t.Context(), commands, client, words...) }
+			require.Equal(t, "+OK\r\n", execute("SET", "draft", "v"))
+			require.Equal(t, "+OK\r\n", execute("MULTI"))
+			require.Equal(t, "+QUEUED\r\n", execute("DEL", "draft"))
+			require.Equal(t, "+QUEUED\r\n", execute(c.command...))
+			reply, remaining := `^\*2\r\n:1\r\n-ERR a `, ":0\r\n"
+			if c.aborts {
+				reply, remaining = "^-EXECABORT .*ERR a (key|value) has", ":1\r\n"
+			}
+			require.Regexp(t, reply, execute("EXEC"))
+			require.Equal(t, remaining, execute("EXISTS", "draft", "final", "other"))
+		})
+	}
+}
+
 // With -mode ap, no command of a transaction is done.
 func TestQuorumStoreRejectsTransactions(t *testing.T) {
 	c := startQuorumCluster(t, "a", "b", "c")
