@@ -2,6 +2,9 @@ package replicate
 
 import (
 	"bytes"
+	"fmt"
+	"math/rand/v2"
+	"slices"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -31,4 +34,28 @@ func TestCompactionKeepsWhatHappenedMeanwhile(t *testing.T) {
 		values.putCompacted(compacted)
 		require.Equal(t, want, string(bytes.Join(values.get("x").parts, []byte(" "))))
 	}
+}
+
+func TestWithinListsEveryNameOfARangeInOrder(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	anyName := func() string { return fmt.Sprintf("%016x", random.Uint64()) }
+	tab := table{byName: map[string]*value{}}
+	var names []string
+	for range 60 {
+		for range random.IntN(400) {
+			name := anyName()
+			tab.put(value{name: name})
+			names = append(names, name)
+		}
+		slices.Sort(names)
+		first := random.IntN(len(names) - 1)
+		last := min(first+1+random.IntN(2*namesPerRange), len(names)-1)
+		var got []string
+		for _, v := range tab.within(nameRange{after: names[first], through: names[last]}) {
+			got = append(got, v.name)
+		}
+		require.Equal(t, names[first+1:last+1], got)
+		require.LessOrEqual(t, len(tab.unsorted), maxMergedAside)
+	}
+	require.Len(t, tab.within(nameRange{}), len(names))
 }
