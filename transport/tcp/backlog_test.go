@@ -316,3 +316,38 @@ func TestResponsesWithinTheShareOutlastAClose(t *testing.T) {
 		require.Empty(t, wait())
 	})
 }
+
+func TestSmallCallsHaveRoomBesideAFullMaxQueue(t *testing.T) {
+	const largestSmall = 32 << 10
+	inBurstCluster(t, func(t *testing.T, c *burstCluster) {
+		a := c.join("a", c.network.attach("a", tcp.Config{}))
+		b := c.join("b", c.network.attach("b", tcp.Config{}))
+		release := make(chan struct{})
+		b.Serve("hold", func(context.Context, string, []byte) ([]byte, error) {
+			<-release
+			return nil, nil
+		})
+		var holding sync.WaitGroup
+		defer holding.Wait()
+		defer close(release)
+		hold := func(calls, size int) {
+			for range calls {
+				holding.Go(func() {
+					_, err := a.Call(t.Context(), "b", "hold", make([]byte, size))
+					assert.NoError(t, err)
+				})
+				synctest.Wait()
+			}
+		}
+		send := func(size int) error {
+			_, err := a.Call(t.Context(), "b", "echo", make([]byte, size))
+			return err
+		}
+
+		hold(16, 1<<20)
+		require.NoError(t, send(10))
+		require.ErrorIs(t, send(largestSmall+1), transport.ErrOverflow)
+		hold(2, largestSmall)
+		require.ErrorIs(t, send(10), transport.ErrOverflow)
+	})
+}

@@ -191,3 +191,40 @@ func TestRenewedCertificateForBothUsagesIsVerifiedForBoth(t *testing.T) {
 		require.ErrorContains(t, a.Certificate().Problem, "incompatible key usage")
 	})
 }
+
+func TestCertificateDescribesWhatCallersSee(t *testing.T) {
+	const anyUsage = x509.ExtKeyUsageAny
+	authority := signCertificate(t, nil, "authority", anyUsage, 365*day)
+	first := signCertificate(t, authority, "b", anyUsage, day)
+	renewed := signCertificate(t, authority, "b", anyUsage, 90*day)
+	for _, row := range []struct {
+		name         string
+		certificates []tls.Certificate
+		serverName   string
+		want         *tls.Certificate
+	}{
+		{"only callbacks", nil, "", renewed},
+		{"Certificates too", []tls.Certificate{*first}, "", first},
+		{"Certificates and a ServerName", []tls.Certificate{*first}, "cluster", renewed},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			c := newCluster(t, mutualTLS)
+			config := twoCertificates(authority, renewed, renewed)
+			config.Certificates = row.certificates
+			config.ServerName = row.serverName
+			b := c.join("b", tcp.Config{TLS: config})
+
+			var seen atomic.Pointer[x509.Certificate]
+			own := signCertificate(t, authority, "a", anyUsage, day)
+			caller := twoCertificates(authority, own, own)
+			caller.ServerName = row.serverName
+			caller.VerifyConnection = func(state tls.ConnectionState) error {
+				seen.Store(state.PeerCertificates[0])
+				return nil
+			}
+			require.NoError(t, call(t, c.join("a", tcp.Config{TLS: caller}), "b"))
+			require.Equal(t, row.want.Leaf.NotAfter, seen.Load().NotAfter)
+			require.Equal(t, row.want.Leaf.NotAfter, b.Certificate().NotAfter)
+		})
+	}
+}

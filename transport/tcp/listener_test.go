@@ -197,3 +197,24 @@ func TestConnsNeedNotBeComparable(t *testing.T) {
 		require.NoError(t, call(t, newCluster(t, plain).join("a", config), "a"))
 	})
 }
+
+// A tunnel that goes down closes its connections, whose Read then returns net.ErrClosed.
+func TestLostTunnelIsNoClosedTransport(t *testing.T) {
+	c := newCluster(t, plain)
+	dialled := make(chan net.Conn, 2)
+	a := c.join("a", tcp.Config{Dial: func(ctx context.Context, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+		if err == nil {
+			dialled <- conn
+		}
+		return conn, err
+	}})
+	c.join("b", tcp.Config{}).Serve("drop", func(ctx context.Context, _ string, _ []byte) ([]byte, error) {
+		_ = (<-dialled).Close()
+		<-ctx.Done()
+		return nil, ctx.Err()
+	})
+	_, err := a.Call(t.Context(), "b", "drop", nil)
+	require.ErrorIs(t, err, transport.ErrUnreachable)
+	require.NotErrorIs(t, err, transport.ErrClosed)
+}

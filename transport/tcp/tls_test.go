@@ -230,6 +230,20 @@ func TestNamesFromCertificateManagers(t *testing.T) {
 	a, b := join("spiffe://cluster.example/node/a"), join("b.cluster.example")
 	require.NoError(t, call(t, a, b.Local()))
 	require.NoError(t, call(t, b, a.Local()))
+	require.NoError(t, call(t, a, join("parley://production/c").Local()))
+}
+
+// The certificate of "c" has the URI "parley:c". As a second name, that would pass an Allow that rejects "c".
+func TestCertificateHasNoSecondName(t *testing.T) {
+	c := newCluster(t, mutualTLS)
+	a := c.join("a", tcp.Config{Allow: func(peer, _ string, _ bool) bool { return peer != "c" }})
+	require.ErrorIs(t, call(t, c.join("c", tcp.Config{}), "a"), transport.ErrDenied)
+
+	renamed := c.join("parley:c", tcp.Config{TLS: uncheckedTLS(t, c.authority, "c")})
+	require.ErrorIs(t, call(t, renamed, "a"), transport.ErrUnreachable)
+	require.ErrorContains(t, call(t, a, "parley:c"), `does not carry the node name "parley:c"`)
+
+	require.NoError(t, call(t, c.join("parley:d", tcp.Config{}), "a"), "its certificate was issued for that name")
 }
 
 // A connection is kept when the certificates of its nodes expire. The nodes need new ones for
