@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"runtime/debug"
 	"time"
 	"unicode/utf8"
 
@@ -140,7 +141,13 @@ func (a *api) deliverRegularly(ctx context.Context) error {
 	return a.server.Leases.Every(ctx, "delivery", deliveryPeriod, a.deliver)
 }
 
-func (a *api) deliver(ctx context.Context, slot time.Time, _ lease.Token) error {
+func (a *api) deliver(ctx context.Context, slot time.Time, _ lease.Token) (err error) {
+	defer func() { // otherwise a panic stops each node in turn
+		if p := recover(); p != nil {
+			slog.Error("the delivery has panicked", "slot", slot, "panic", p, "stack", string(debug.Stack()))
+			err = ctx.Err() // nil, unless the job was interrupted
+		}
+	}()
 	limited, cancel := context.WithTimeout(ctx, deliveryTimeout)
 	defer cancel()
 	res, err := a.propose(limited, command{Item: "apples", Change: 10, Slot: slot.Unix()})

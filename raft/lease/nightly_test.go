@@ -97,3 +97,16 @@ func TestNightlyJobOutlastsAnOpenBreaker(t *testing.T) {
 		})
 	}
 }
+
+func TestNightlyRecoversFromAPanic(t *testing.T) {
+	midnight := time.Now()
+	job := nightly(midnight, time.Minute, func(context.Context, time.Time, lease.Token) error { panic("a bug in the billing") })
+	require.NoError(t, job(t.Context(), midnight, 1), "the slot must finish")
+
+	ctx, interrupt := context.WithCancel(t.Context())
+	job = nightly(midnight, time.Minute, func(context.Context, time.Time, lease.Token) error {
+		interrupt()
+		panic("a bug in the handling of an interruption")
+	})
+	require.ErrorIs(t, job(ctx, midnight, 1), context.Canceled, "another node must repeat the slot")
+}
