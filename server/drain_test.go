@@ -1,9 +1,13 @@
 package server_test
 
 import (
+	"context"
+	"fmt"
+	"io"
 	"log/slog"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -11,6 +15,7 @@ import (
 
 	"github.com/parley-go/parley/admin"
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/lease"
 	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/transport/sim"
 )
@@ -63,4 +68,79 @@ func TestClientsAreAskedToReconnectDuringTheDrainDelay(t *testing.T) {
 		time.Sleep(500 * time.Millisecond)
 		require.False(t, isAsked(http.Header{}), "in the last tenth")
 	})
+}
+
+// A program with its own server, for HTTPS or gRPC, runs that as a task and answers probes with Health.
+func TestTasksEndAfterTheDrainDelay(t *testing.T) {
+	for _, row := range []struct {
+		name  string
+		delay time.Duration
+		ports []string
+	}{
+		{"without Serve", 5 * time.Second, nil},
+		{"two ports", 5 * time.Second, []string{":8080", ":8081"}},
+		{"no delay", 0, nil},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			logOfStop(t, row.delay, func(t *testing.T, s *server.Server) {
+				for _, port := range row.ports {
+					s.Serve(port, nil)
+				}
+				var ended time.Time
+				s.Go(func(ctx context.Context) error {
+					<-ctx.Done()
+					ended = time.Now()
+					return nil
+				})
+				began := time.Now()
+				require.NoError(t, s.Close())
+				require.InDelta(t, row.delay, ended.Sub(began), float64(100*time.Millisecond))
+			})
+		})
+	}
+}
+
+func TestErrorOfATaskDuringTheStopIsAWarning(t *testing.T) {
+	for _, row := range []struct {
+		name     string
+		err      error
+		warnings int
+	}{
+		{"failed flush", io.ErrShortWrite, 1},
+		{"cancelled", fmt.Errorf("consumer: %w", context.Canceled), 0},
+		{"own HTTP server", http.ErrServerClosed, 0},
+	} {
+		t.Run(row.name, func(t *testing.T) {
+			log := logOfStop(t, 0, func(t *testing.T, s *server.Server) {
+				s.Serve(":8080", nil)
+				s.Go(func(ctx context.Context) error {
+					return s.Leases.Every(ctx, "job", time.Minute, func(context.Context, time.Time, lease.Token) error { return nil })
+				})
+				s.Go(func(ctx context.Context) error {
+					<-ctx.Done()
+					return row.err
+				})
+				ctx, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+				defer cancel()
+				require.NoError(t, s.Run(ctx))
+			})
+			require.Equal(t, row.warnings, strings.Count(log, "level=WARN"), log)
+			require.Equal(t, row.warnings, strings.Count(log, row.err.Error()), log)
+			require.NotContains(t, log, "level=ERROR")
+		})
+	}
+}
+
+// logOfStop calls stop with a cluster of one node, and returns what the node logs from the beginning of its stop.
+func logOfStop(t *testing.T, drainDelay time.Duration, stop func(t *testing.T, s *server.Server)) string {
+	var log strings.Builder
+	sim.Run(t, sim.Config{Seed: 1}, func(w *sim.World) {
+		stop(w.T(), start(w.T(), server.Config{
+			Cluster: "test", Name: "a", Voters: []string{"a"}, Dir: "/data", Plaintext: true, DrainDelay: drainDelay,
+			Raft: raft.Config{StateMachine: &counter{}}, Logger: slog.New(slog.NewTextHandler(&log, nil)), Machine: w.Join("a"),
+		}))
+	})
+	_, ofStop, hasStopped := strings.Cut(log.String(), "server: stopping")
+	require.True(t, hasStopped)
+	return ofStop
 }
