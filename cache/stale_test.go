@@ -69,3 +69,94 @@ func TestStaleValueArrivesWhileAPatientCallerFetches(t *testing.T) {
 		require.True(t, item.Stale)
 	})
 }
+
+// getWithin starts a Get on the node c.
+func (c *cluster) getWithin(ctx context.Context, timeout time.Duration) (result func() (cache.Item, error)) {
+	var item cache.Item
+	done := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		var err error
+		item, err = c.c.Get(ctx, c.key)
+		done <- err
+	}()
+	return func() (cache.Item, error) {
+		err := <-done
+		return item, err
+	}
+}
+
+// runWithSlowSource has no stale value, and a Load that takes more than half of a timeout of 5 s.
+func runWithSlowSource(t *testing.T, test func(t *testing.T, c *cluster)) {
+	runCluster(t, cache.Config{StaleOnError: time.Hour}, func(t *testing.T, c *cluster) {
+		c.onLoad(func() error {
+			c.pass(3500 * time.Millisecond)
+			return nil
+		})
+		test(t, c)
+	})
+}
+
+func TestCallersThatStopWaitingShareASecondFetch(t *testing.T) {
+	for name, gap := range map[string]time.Duration{"burst": 0, "steady calls": 500 * time.Microsecond} {
+		t.Run(name, func(t *testing.T) {
+			runWithSlowSource(t, func(t *testing.T, c *cluster) {
+				var results []func() (cache.Item, error)
+				for range 5000 { // more than the calls that a transport allows
+					results = append(results, c.getWithin(t.Context(), 5*time.Second))
+					c.pass(gap)
+				}
+				for _, result := range results {
+					_, err := result()
+					require.NoError(t, err)
+				}
+				require.EqualValues(t, 1, c.loads.Load())
+				require.Less(t, c.c.Stats().Fetches, uint64(10))
+			})
+		})
+	}
+}
+
+func TestGetAfterInvalidateSharesNoEarlierSecondFetch(t *testing.T) {
+	runWithSlowSource(t, func(t *testing.T, c *cluster) {
+		for range 3 {
+			defer c.getWithin(t.Context(), 5*time.Second)()
+		}
+		c.pass(3 * time.Second)
+		require.NoError(t, c.change(c.c))
+		first, second := c.getWithin(t.Context(), 5*time.Second), c.getWithin(t.Context(), 5*time.Second)
+		require.Equal(t, "1", string(must(first()).Value))
+		require.Equal(t, "1", string(must(second()).Value))
+	})
+}
+
+func TestEachDeadlineGetsItsStaleValue(t *testing.T) {
+	runWithHangingSource(t, func(t *testing.T, c *cluster) {
+		withoutDeadline := c.getLater(c.c)
+		c.pass(time.Millisecond)
+		long := c.getWithin(t.Context(), 8*time.Second)
+		c.pass(4100 * time.Millisecond) // its second fetch is running, and ends too late for the next call
+		short := c.getWithin(t.Context(), 100*time.Millisecond)
+		require.True(t, must(short()).Stale)
+		require.True(t, must(long()).Stale)
+		require.Equal(t, "0", <-withoutDeadline)
+	})
+}
+
+func TestStaleValueArrivesAlthoughTheSecondFetchIsCancelled(t *testing.T) {
+	runWithHangingSource(t, func(t *testing.T, c *cluster) {
+		withoutDeadline := c.getLater(c.c)
+		c.pass(10 * time.Millisecond)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancelled := c.getWithin(ctx, time.Second)
+		c.pass(10 * time.Millisecond)
+		waiting := c.getWithin(t.Context(), time.Second)
+		c.pass(590 * time.Millisecond)
+		cancel()
+		_, err := cancelled()
+		require.ErrorIs(t, err, context.Canceled)
+		require.True(t, must(waiting()).Stale)
+		require.Equal(t, "0", <-withoutDeadline)
+	})
+}
