@@ -1,0 +1,127 @@
+package lb_test
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/breaker"
+	"github.com/parley-go/parley/lb"
+)
+
+// These tests are about the time for which the default policy avoids a backend after a failure.
+
+// A guardedClient has the ejection and the breakers of the package comment, and calls at random times.
+type guardedClient struct {
+	backends, inZone int
+	perSecond        float64
+	isBroken         func(backend int, at time.Duration) bool
+	from, to         time.Duration // the calls that begin between these times count
+}
+
+// run returns the share of the calls that each backend has served.
+func (c guardedClient) run(t *testing.T, seed uint64) []float64 {
+	served := make([]float64, c.backends)
+	var calls float64
+	synctest.Test(t, func(t *testing.T) {
+		bs := backends(c.backends)
+		for i := range bs {
+			bs[i].Data = i
+		}
+		for i := range c.inZone {
+			bs[i].Zone = "here"
+		}
+		b := newBalancer(t, lb.Config{
+			Seed: seed, Zone: "here",
+			Ejection: lb.EjectionConfig{Consecutive: 100, For: 50 * time.Millisecond, MaxFor: time.Second},
+		}, bs...)
+		breakers, err := breaker.NewKeyed[string](breaker.KeyedConfig{
+			Breaker: breaker.Config{Consecutive: 20, OpenFor: 50 * time.Millisecond, MaxOpenFor: time.Second, Seed: seed},
+		})
+		require.NoError(t, err)
+
+		var mu sync.Mutex
+		var running sync.WaitGroup
+		random := rand.New(rand.NewPCG(seed, 1))
+		began := time.Now()
+		for at := time.Duration(0); at < c.to; at = time.Since(began) {
+			work := 50*time.Millisecond + time.Duration(random.Int64N(int64(100*time.Millisecond)))
+			running.Go(func() {
+				backend, err := lb.Do(t.Context(), b, lb.Request{}, func(ctx context.Context, be lb.Backend) (int, error) {
+					return breaker.Do(ctx, breakers.Get(be.Name), func(context.Context) (int, error) {
+						return c.answer(be.Data.(int), at, work)
+					})
+				})
+				if at < c.from {
+					return
+				}
+				mu.Lock()
+				defer mu.Unlock()
+				calls++
+				if err == nil {
+					served[backend]++
+				}
+			})
+			time.Sleep(time.Duration(random.ExpFloat64() / c.perSecond * float64(time.Second)))
+		}
+		running.Wait()
+	})
+	for i := range served {
+		served[i] /= calls
+	}
+	return served
+}
+
+func (c guardedClient) answer(backend int, at, work time.Duration) (int, error) {
+	if c.isBroken(backend, at) {
+		time.Sleep(time.Millisecond)
+		return backend, errService
+	}
+	time.Sleep(work)
+	return backend, nil
+}
+
+func TestNoBackendStaysIdleAfterAnOutageOfAllInUse(t *testing.T) {
+	for name, size := range map[string]int{"whole pool": 2, "own zone": 6} {
+		t.Run(name, func(t *testing.T) {
+			c := guardedClient{
+				backends: size, inZone: 2, perSecond: 80, from: 14 * time.Second, to: 17 * time.Second,
+				isBroken: func(backend int, at time.Duration) bool {
+					return backend < 2 && at > 2*time.Second && at < 12*time.Second
+				},
+			}
+			for seed := range uint64(30) {
+				served := c.run(t, seed+1)
+				require.Greater(t, min(served[0], served[1]), 0.05, "seed %d", seed+1)
+			}
+		})
+	}
+}
+
+func TestQuietClientRarelyTriesBrokenBackends(t *testing.T) {
+	for _, row := range []struct {
+		broken, backends int
+		perSecond, want  float64
+	}{
+		{1, 3, 1, 0.94},
+		{8, 24, 2, 0.88}, // all backends from which the policy estimates the rate of calls
+	} {
+		t.Run(fmt.Sprint(row.broken, " of ", row.backends), func(t *testing.T) {
+			c := guardedClient{
+				backends: row.backends, inZone: row.backends, perSecond: row.perSecond, from: time.Minute, to: 10 * time.Minute,
+				isBroken: func(backend int, at time.Duration) bool { return backend < row.broken && at > time.Minute },
+			}
+			var succeeded float64
+			for _, share := range c.run(t, 1) {
+				succeeded += share
+			}
+			require.Greater(t, succeeded, row.want)
+		})
+	}
+}
