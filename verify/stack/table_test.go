@@ -21,6 +21,10 @@
 // TestSnippetsKeepUpWithRoundRobin runs each snippet that has a balancer beside round robin with the same
 // timeouts and retries, through overloads and faults of modelled servers. A snippet may serve at most 5
 // points less of the calls, during the trouble and after it, except in the cells of knownMisses.
+//
+// TestDefaultEjectionSuitsZonesAndBackups runs the snippets for HTTP with zones and with backups, once with
+// their short ejection and once with the default. The default may serve at most 5 points less, except in the
+// cells of defaultMisses.
 package stack
 
 import (
