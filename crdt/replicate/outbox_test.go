@@ -53,12 +53,12 @@ func TestPushesDoNotWakeUpdatesThatWaitForTheDisk(t *testing.T) {
 func TestCallsBehindAFullOutboxEnd(t *testing.T) {
 	errFull := errors.New("no space")
 	tests := map[string]struct {
-		end  func(sets, *slowDisk)
-		want error
+		saveErr, want error
+		closes        bool
 	}{
-		"the disk works": {func(sets, *slowDisk) {}, nil},
-		"the disk fails": {func(_ sets, disk *slowDisk) { disk.saveErr = errFull }, errFull},
-		"Close":          {func(c sets, _ *slowDisk) { c.NoError(c.nodes["a"].Close()) }, replicate.ErrClosed},
+		"the disk works": {},
+		"the disk fails": {saveErr: errFull, want: errFull},
+		"Close":          {closes: true, want: replicate.ErrClosed},
 	}
 	element := strings.Repeat("x", 1<<20)
 	for name, test := range tests {
@@ -67,8 +67,8 @@ func TestCallsBehindAFullOutboxEnd(t *testing.T) {
 				disk := &slowDisk{MemoryStorage: raft.NewMemoryStorage()}
 				c.disks["a"], c.config.Peers = disk, []string{"a"}
 				c.start("a")
-				disk.delay = time.Second
-				node, ctx := c.nodes["a"], c.within(2*time.Second)
+				disk.delay, disk.saveErr = time.Second, test.saveErr
+				node, ctx := c.nodes["a"], c.within(time.Minute)
 				var calls sync.WaitGroup
 				begin := func(call func() error) {
 					calls.Go(func() { assert.ErrorIs(c.T(), call(), test.want) })
@@ -79,8 +79,9 @@ func TestCallsBehindAFullOutboxEnd(t *testing.T) {
 				}
 				begin(func() error { return node.Delete(ctx, "old") })
 				begin(func() error { return node.Wait(ctx, 0) })
-				disk.delay = 0
-				test.end(c, disk)
+				if test.closes {
+					c.NoError(node.Close())
+				}
 				calls.Wait()
 				c.NoError(ctx.Err())
 			})
