@@ -41,7 +41,7 @@ func (t *topic) deleteAbandonedGroup(g *storedGroup) error {
 	if err := t.dir.delete(g.name); err != nil {
 		return err
 	}
-	delete(t.groups, g.name)
+	t.unlistGroup(g.name)
 	return nil
 }
 
