@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 
 	"go.etcd.io/bbolt"
+
+	"github.com/parley-go/parley/internal/disk"
 )
 
 // WriteTo writes a consistent copy of the file to w, and returns its size. Reads and writes
@@ -42,7 +44,7 @@ func (s *Storage) WriteTo(w io.Writer) (n int64, err error) {
 // newTempBuilder returns a builder for a temporary file next to path. remove closes and
 // removes it, and may be called more than once.
 func newTempBuilder(path string) (b *builder, remove func(), err error) {
-	temp, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".copy-")
+	temp, err := os.CreateTemp(disk.DirOf(path), filepath.Base(path)+".copy-")
 	if err != nil {
 		return nil, nil, err
 	}

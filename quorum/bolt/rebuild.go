@@ -4,7 +4,6 @@ import (
 	"errors"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"time"
 
 	"go.etcd.io/bbolt"
@@ -45,7 +44,7 @@ func rebuild(path string, c Config, checked checkResult) (s summary, err error) 
 	if err := os.Link(path, path+".damaged-"+time.Now().UTC().Format("20060102-150405.000000")); err != nil {
 		return s, err
 	}
-	if err := files.SyncDir(filepath.Dir(path)); err != nil {
+	if err := files.SyncDir(disk.DirOf(path)); err != nil {
 		return s, err
 	}
 	return b.summary, files.Rename(temp, path)

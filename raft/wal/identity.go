@@ -39,6 +39,8 @@ func (l *Log) Identify(id raft.Identity) (raft.Identity, error) {
 	if err := l.writeIdentity(encodeIdentity(id)); err != nil {
 		return id, l.fail(err)
 	}
+	l.reportMu.Lock()
+	defer l.reportMu.Unlock()
 	l.report.Identity = id
 	return id, nil
 }
