@@ -412,3 +412,21 @@ func TestATombstoneStaysUntilANewOwnerCouldReadIt(t *testing.T) {
 		require.Zero(t, c.nodes["a"].Stats().Tombstones)
 	})
 }
+
+// A full page would take longer than Timeout. With the longer delay, so would two records.
+func TestANodeRecoversFromPeersWithSlowReads(t *testing.T) {
+	for _, delay := range []time.Duration{100 * time.Millisecond, 1200 * time.Millisecond} {
+		t.Run(delay.String(), func(t *testing.T) {
+			simulate(t, quorum.Config{}, func(t *testing.T, c *world) {
+				c.putKeys("a", "v")
+				c.wait(time.Second)
+				c.faultsOf("a").readDelay.Store(int64(delay))
+				c.faultsOf("b").readDelay.Store(int64(delay))
+				c.stop("c", true)
+				c.restart("c")
+				c.ready("c")
+				require.Equal(t, 30, c.storages["c"].Len())
+			})
+		})
+	}
+}
