@@ -49,6 +49,16 @@ func (f *filter) set(decide func(filteredCall) fate) {
 	f.decide = decide
 }
 
+// loseCalls makes the calls fail for which isLost returns true.
+func (f *filter) loseCalls(isLost func(call filteredCall) bool) {
+	f.set(func(call filteredCall) fate {
+		if isLost(call) {
+			return requestLost
+		}
+		return delivered
+	})
+}
+
 func (f *filter) fateOf(c filteredCall) fate {
 	f.mu.Lock()
 	defer f.mu.Unlock()
