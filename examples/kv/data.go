@@ -114,7 +114,7 @@ func chooseEngine(dir, wanted string, restored bool) (string, error) {
 	case len(found) == 0:
 		return cmp.Or(wanted, enginePebble), nil
 	case len(found) > 1:
-		return "", fmt.Errorf("%s has both %s and %s: move the one with the older records away (release 2 creates an empty %[2]s)", dir, quorumFile, quorumFolder)
+		return "", fmt.Errorf("%s has both %s and %s: move the one with the older records away (v0.2.0 creates an empty %[2]s)", dir, quorumFile, quorumFolder)
 	case wanted != "" && wanted != found[0]:
 		return "", fmt.Errorf("%s has the data of -engine %s: to change the engine, start one node at a time with an empty -data", dir, found[0])
 	}

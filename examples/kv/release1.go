@@ -27,7 +27,7 @@ const (
 	release1Index = 1
 )
 
-var errNotRelease1 = errors.New("it begins like data of release 1, but has another format")
+var errNotRelease1 = errors.New("it begins like data of v0.1.0, but has another format")
 
 // isRelease1Entry tells the two formats with version 1 apart. The second byte is the highest
 // byte of a time in release 1, which is 0. Now it begins a uvarint above 0.

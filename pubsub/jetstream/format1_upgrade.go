@@ -51,7 +51,7 @@ func (g *storedGroup) waitForOldConsumers(ctx context.Context) {
 // upgrade makes the first step.
 func (g *storedGroup) upgrade(ctx context.Context) error {
 	if present, err := g.hasSubscribers(ctx, probePartitioned); present {
-		return cmp.Or(err, fmt.Errorf("%w: consumers of group %q still use the format of release 2", ErrUnavailable, g.name))
+		return cmp.Or(err, fmt.Errorf("%w: consumers of group %q still use the format of v0.2.0", ErrUnavailable, g.name))
 	}
 	metadata := maps.Clone(g.info.Config.Metadata)
 	metadata[metaFormat], metadata[metaUpgraded] = groupFormat, partitionedFormat
@@ -83,14 +83,14 @@ func (g *storedGroup) consumeOrUpgrade(ctx context.Context, config pubsub.Group,
 	}
 	present, err := g.hasSubscribers(ctx, probeOld)
 	if err == nil && present {
-		config.Logger.WarnContext(ctx, "jetstream: the group keeps the format of release 2 while a subject has subscribers", "subject", g.wakeSubject(probeOld))
+		config.Logger.WarnContext(ctx, "jetstream: the group keeps the format of v0.2.0 while a subject has subscribers", "subject", g.wakeSubject(probeOld))
 		return g.consumePartitions(ctx, config, handle, true)
 	}
 	if err == nil {
 		err = g.upgrade(ctx)
 	}
 	if errors.Is(err, nats.ErrPermissionViolation) {
-		config.Logger.WarnContext(ctx, "jetstream: the group keeps the format of release 2", "error", err)
+		config.Logger.WarnContext(ctx, "jetstream: the group keeps the format of v0.2.0", "error", err)
 		return g.consumePartitions(ctx, config, handle, false)
 	}
 	return err

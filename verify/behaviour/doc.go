@@ -5,7 +5,7 @@
 // the checkout, and the command in the folder compare reports where the checkout is worse.
 //
 //	.ci/run behaviour                  all situations, against the last release
-//	.ci/run behaviour 4d618e6          against another commit, from release 3 on
+//	.ci/run behaviour 4d618e6          against another commit, from v0.3.0 on
 //	ONLY='^lb/' .ci/run behaviour      the families that match
 //	BEHAVIOUR_SEED=582 BEHAVIOUR_SEEDS=1 ONLY='^lb/http$' .ci/run behaviour
 //	NEW=8e4f8b9 .ci/run behaviour 4d618e6

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var releasedPBFT = flag.String("released-pbft", "", "`path` of this package's test binary in release 3, for TestRollingUpgrade")
+var releasedPBFT = flag.String("released-pbft", "", "`path` of this package's test binary in v0.3.0, for TestRollingUpgrade")
 
 // newestSnapshot returns the path of a member's newest snapshot, or "". The names sort by age.
 func (p *processes) newestSnapshot(name string) string {
