@@ -24,7 +24,8 @@ type api struct {
 
 var errBadRequest = errors.New("bad request")
 
-// ServeHTTP implements http.Handler.
+// ServeHTTP implements http.Handler. An addition that gets status 503 may have been applied, so a
+// client that repeats it can count twice.
 func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	answer, err := a.answer(r)
 	switch {
