@@ -102,7 +102,9 @@ func TestAKeyAtItsCapacityDoesNotFillWithSiblings(t *testing.T) {
 	simulateClient(t, quorum.Config{}, farLinks, func(t *testing.T, c *world, _ *filter) {
 		var calls sync.WaitGroup
 		for i := range writes {
-			calls.Go(func() { assert.NotErrorIs(t, c.readAndPutCart(t.Context(), "client", key(i)), quorum.ErrTooManySiblings) })
+			calls.Go(func() {
+				assert.NotErrorIs(t, c.readAndPutCart(t.Context(), "client", key(i)), quorum.ErrTooManySiblings)
+			})
 			time.Sleep(time.Second / rate)
 		}
 		calls.Wait()
