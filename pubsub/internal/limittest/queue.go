@@ -106,9 +106,11 @@ func (q *queue) tryAppend(count int) error {
 	return err
 }
 
+// append sends the first message alone, because a cluster can fail a batch while a new topic gets its leader.
 func (q *queue) append(count int) {
 	q.Helper()
-	q.must(q.tryAppend(count))
+	q.must(q.tryAppend(1))
+	q.must(q.tryAppend(count - 1))
 }
 
 func (q *queue) startProducer() {
