@@ -44,7 +44,7 @@ func (c *world) readAndPutCart(ctx context.Context, via, value string) error {
 
 // If each reservation that ends made all waiting writes decode the record, a backlog would never drain.
 func TestWaitingWritesOfAKeyDoNotAllReadItAgain(t *testing.T) {
-	const rate, writes = 200, 500
+	const rate, writes = 500, 1000
 	simulateSlowDisks(t, 1900*time.Millisecond, func(t *testing.T, c *world) {
 		time.AfterFunc(time.Second, func() { c.delayWrites(time.Millisecond) })
 		var calls sync.WaitGroup
@@ -58,7 +58,7 @@ func TestWaitingWritesOfAKeyDoNotAllReadItAgain(t *testing.T) {
 		for _, name := range abc {
 			reads += c.faultsOf(name).reads.Load()
 		}
-		require.LessOrEqual(t, reads/writes, int64(20), "reads of the Storage for each call")
+		require.LessOrEqual(t, reads/writes, int64(23), "reads of the Storage for each call")
 	})
 }
 
@@ -187,7 +187,7 @@ func TestSmallWritesPassALargeOneThatWaitsForRoom(t *testing.T) {
 func TestWaitingWritesOfAKeyEndAfterClose(t *testing.T) {
 	simulateSlowDisks(t, 10*time.Millisecond, func(t *testing.T, c *world) {
 		var calls sync.WaitGroup
-		for i := range 200 {
+		for i := range 400 {
 			via := []string{"a", "b", "c", "client"}[i%4]
 			calls.Go(func() { _ = c.carts[via].Put(t.Context(), "k", []byte(key(i)), nothingSeen) })
 		}
