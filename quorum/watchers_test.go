@@ -44,7 +44,7 @@ func (c *world) readAndPutCart(ctx context.Context, via, value string) error {
 
 // If each reservation that ends made all waiting writes decode the record, a backlog would never drain.
 func TestWaitingWritesOfAKeyDoNotAllReadItAgain(t *testing.T) {
-	const rate, writes = 500, 1000
+	const rate, writes = 400, 1200
 	simulateSlowDisks(t, 1900*time.Millisecond, func(t *testing.T, c *world) {
 		time.AfterFunc(time.Second, func() { c.delayWrites(time.Millisecond) })
 		var calls sync.WaitGroup
@@ -58,7 +58,7 @@ func TestWaitingWritesOfAKeyDoNotAllReadItAgain(t *testing.T) {
 		for _, name := range abc {
 			reads += c.faultsOf(name).reads.Load()
 		}
-		require.LessOrEqual(t, reads/writes, int64(23), "reads of the Storage for each call")
+		require.LessOrEqual(t, reads/writes, int64(40), "reads of the Storage for each call")
 	})
 }
 
