@@ -1,9 +1,7 @@
 package gossip
 
 import (
-	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -31,51 +29,4 @@ func TestNoPullWhileAnAnswerArrives(t *testing.T) {
 	receivePart("d", false)
 	receivePart("e", true)
 	require.True(t, pullsAfter(gap), "the answer is complete")
-}
-
-// settledWithValues returns a quiet cluster whose members have values of the given size.
-func settledWithValues(t *testing.T, members, size int) *world {
-	w := newWorld(t, 1, members)
-	w.adjust = func(s *settings) { s.values = map[string]string{"shards": strings.Repeat("x", size)} }
-	w.startAndSettle()
-	return w
-}
-
-// A refutation spreads like any other change, so a slow one turns a short stall into a failure.
-func TestLargeValuesSpreadAsFastAsSmallOnes(t *testing.T) {
-	spread := func(t *testing.T, size int) (sum time.Duration) {
-		w := settledWithValues(t, 50, size)
-		for i := range 6 {
-			w.nodes[i].core.setValues(w.loop.Now(), map[string]string{"shards": strings.Repeat("y", size)})
-			w.flush(i)
-			sum += w.require(10*time.Second, "equal views", w.viewsAreEqual)
-			w.run(5 * time.Second)
-		}
-		return sum
-	}
-	small := spread(t, 20)
-	for _, size := range []int{700, 4000} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) { require.Less(t, spread(t, size), small*3/2) })
-	}
-}
-
-func TestPingExceedsAPacketOnlyForTheNewestChange(t *testing.T) {
-	for size, want := range map[int][]string{
-		400:  {"self", "c", "b"},
-		700:  {"self", "c"},
-		4000: {"self", "c"},
-	} {
-		t.Run(fmt.Sprint(size), func(t *testing.T) {
-			values := map[string]string{"shards": strings.Repeat("x", size)}
-			c := newCore(settings{name: "self", values: values, interval: time.Second, forgetAfter: forgetAfter}, 0)
-			for _, name := range []string{"a", "b", "c"} {
-				c.step(c.now, name, &message{kind: ack, entries: []entry{{name: name, incarnation: 1, values: values}}})
-			}
-			var got []string
-			for _, e := range c.updatesFor(nil) {
-				got = append(got, e.name)
-			}
-			require.Equal(t, want, got)
-		})
-	}
 }

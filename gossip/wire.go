@@ -15,7 +15,7 @@ const wireFormat = 1
 
 const (
 	// maxUpdateBytes is how many bytes of entries a ping or an ack carries, so that it
-	// fits into one packet. The newest change may exceed it.
+	// fits into one packet.
 	maxUpdateBytes = 1340
 	// maxPartBytes is how many bytes of entries one pull or delta carries. Longer lists
 	// are split.
