@@ -101,6 +101,7 @@ func (q *queue) removeDeadLetters(remove func(ctx context.Context, topic, group 
 // at least a second, or keep at least 50. If maxBytes is not 0, a topic must stay below it.
 func TestRetentionDrops(t *testing.T, maxBytes int64, run Runner) {
 	onEachPath(t, run, func(q *queue) {
+		q.createGroup()
 		q.beginOutage(2 * window)
 		redelivered := q.describe().Next
 		q.startProducer()

@@ -153,6 +153,14 @@ func (q *queue) startConsumer(deliveries int, fail pubsub.Handler) (stop func())
 	})
 }
 
+// createGroup must precede the first message, because a group does not count what retention has deleted
+// before it began. A cluster can take seconds to answer a new consumer.
+func (q *queue) createGroup() {
+	stop := q.startConsumer(math.MaxInt, q.hold)
+	defer stop()
+	q.waitFor("the consumer", func(s pubsub.Status) bool { return s.Consumers > 0 })
+}
+
 // reject makes a dead letter of each message.
 func (q *queue) reject(context.Context, pubsub.Message) error {
 	if q.path.retried {
