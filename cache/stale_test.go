@@ -9,6 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/cache"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 // runWithHangingSource begins when the key has expired and Load no longer returns.
@@ -99,13 +100,18 @@ func runWithSlowSource(t *testing.T, test func(t *testing.T, c *cluster)) {
 }
 
 func TestCallersThatStopWaitingShareASecondFetch(t *testing.T) {
-	for name, gap := range map[string]time.Duration{"burst": 0, "steady calls": 500 * time.Microsecond} {
+	for name, row := range map[string]struct{ gap, extraTimeout time.Duration }{
+		"burst":                          {0, 0},
+		"steady calls":                   {500 * time.Microsecond, 0},
+		"steady calls with two timeouts": {500 * time.Microsecond, time.Second},
+	} {
 		t.Run(name, func(t *testing.T) {
 			runWithSlowSource(t, func(t *testing.T, c *cluster) {
 				var results []func() (cache.Item, error)
-				for range 5000 { // more than the calls that a transport allows
-					results = append(results, c.getWithin(t.Context(), 5*time.Second))
-					c.pass(gap)
+				for i := range 5000 { // more than the calls that a transport allows
+					timeout := 5*time.Second + time.Duration(i%2)*row.extraTimeout
+					results = append(results, c.getWithin(t.Context(), timeout))
+					c.pass(row.gap)
 				}
 				for _, result := range results {
 					_, err := result()
@@ -157,6 +163,30 @@ func TestStaleValueArrivesAlthoughTheSecondFetchIsCancelled(t *testing.T) {
 		_, err := cancelled()
 		require.ErrorIs(t, err, context.Canceled)
 		require.True(t, must(waiting()).Stale)
+		require.Equal(t, "0", <-withoutDeadline)
+	})
+}
+
+// The second fetches of the hasty callers end before their answers arrive.
+func TestHastyCallersKeepNoOtherFromTheStaleValue(t *testing.T) {
+	runWithHangingSource(t, func(t *testing.T, c *cluster) {
+		far := sim.Faults{Delay: sim.Constant(40 * time.Millisecond)}
+		c.Link("c", "a").Set(far)
+		c.Link("a", "c").Set(far)
+		withoutDeadline := c.getLater(c.c)
+		var patient []func() (cache.Item, error)
+		for i := range 400 {
+			c.pass(5 * time.Millisecond)
+			defer c.getWithin(t.Context(), 200*time.Millisecond)()
+			if i%20 == 0 {
+				patient = append(patient, c.getWithin(t.Context(), 500*time.Millisecond))
+			}
+		}
+		for _, result := range patient {
+			item, err := result()
+			assert.NoError(t, err)
+			assert.True(t, item.Stale)
+		}
 		require.Equal(t, "0", <-withoutDeadline)
 	})
 }
