@@ -88,61 +88,12 @@ func (c *cluster) getWithin(ctx context.Context, timeout time.Duration) (result 
 	}
 }
 
-// runWithSlowSource has no stale value, and a Load that takes more than half of a timeout of 5 s.
-func runWithSlowSource(t *testing.T, test func(t *testing.T, c *cluster)) {
-	runCluster(t, cache.Config{StaleOnError: time.Hour}, func(t *testing.T, c *cluster) {
-		c.onLoad(func() error {
-			c.pass(3500 * time.Millisecond)
-			return nil
-		})
-		test(t, c)
-	})
-}
-
-func TestCallersThatStopWaitingShareASecondFetch(t *testing.T) {
-	for name, row := range map[string]struct{ gap, extraTimeout time.Duration }{
-		"burst":                          {0, 0},
-		"steady calls":                   {500 * time.Microsecond, 0},
-		"steady calls with two timeouts": {500 * time.Microsecond, time.Second},
-	} {
-		t.Run(name, func(t *testing.T) {
-			runWithSlowSource(t, func(t *testing.T, c *cluster) {
-				var results []func() (cache.Item, error)
-				for i := range 5000 { // more than the calls that a transport allows
-					timeout := 5*time.Second + time.Duration(i%2)*row.extraTimeout
-					results = append(results, c.getWithin(t.Context(), timeout))
-					c.pass(row.gap)
-				}
-				for _, result := range results {
-					_, err := result()
-					require.NoError(t, err)
-				}
-				require.EqualValues(t, 1, c.loads.Load())
-				require.Less(t, c.c.Stats().Fetches, uint64(10))
-			})
-		})
-	}
-}
-
-func TestGetAfterInvalidateSharesNoEarlierSecondFetch(t *testing.T) {
-	runWithSlowSource(t, func(t *testing.T, c *cluster) {
-		for range 3 {
-			defer c.getWithin(t.Context(), 5*time.Second)()
-		}
-		c.pass(3 * time.Second)
-		require.NoError(t, c.change(c.c))
-		first, second := c.getWithin(t.Context(), 5*time.Second), c.getWithin(t.Context(), 5*time.Second)
-		require.Equal(t, "1", string(must(first()).Value))
-		require.Equal(t, "1", string(must(second()).Value))
-	})
-}
-
 func TestEachDeadlineGetsItsStaleValue(t *testing.T) {
 	runWithHangingSource(t, func(t *testing.T, c *cluster) {
 		withoutDeadline := c.getLater(c.c)
 		c.pass(time.Millisecond)
 		long := c.getWithin(t.Context(), 8*time.Second)
-		c.pass(4100 * time.Millisecond) // its second fetch is running, and ends too late for the next call
+		c.pass(4100 * time.Millisecond) // its own fetch is running, and ends too late for the next call
 		short := c.getWithin(t.Context(), 100*time.Millisecond)
 		require.True(t, must(short()).Stale)
 		require.True(t, must(long()).Stale)
@@ -150,7 +101,7 @@ func TestEachDeadlineGetsItsStaleValue(t *testing.T) {
 	})
 }
 
-func TestStaleValueArrivesAlthoughTheSecondFetchIsCancelled(t *testing.T) {
+func TestStaleValueArrivesAlthoughAnotherCallerCancels(t *testing.T) {
 	runWithHangingSource(t, func(t *testing.T, c *cluster) {
 		withoutDeadline := c.getLater(c.c)
 		c.pass(10 * time.Millisecond)
@@ -167,7 +118,7 @@ func TestStaleValueArrivesAlthoughTheSecondFetchIsCancelled(t *testing.T) {
 	})
 }
 
-// The second fetches of the hasty callers end before their answers arrive.
+// The fetches of the hasty callers end before their answers arrive.
 func TestHastyCallersKeepNoOtherFromTheStaleValue(t *testing.T) {
 	runWithHangingSource(t, func(t *testing.T, c *cluster) {
 		far := sim.Faults{Delay: sim.Constant(40 * time.Millisecond)}
