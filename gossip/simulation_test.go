@@ -219,7 +219,9 @@ func TestNodesThatLosePacketsAreRemoved(t *testing.T) {
 		w.startAndSettle()
 		lossy := []int{3, 17, 30}
 		w.lose(0.8, lossy)
-		w.require(time.Minute, "removal of the lossy nodes", func() bool {
+		// Each of them returns by chance about every 10 s. So all three are gone at once after 9 s in half of
+		// the runs, and after more than a minute in about one of a thousand.
+		w.require(3*time.Minute, "removal of the lossy nodes", func() bool {
 			for i, n := range w.nodes {
 				for _, l := range lossy {
 					if !slices.Contains(lossy, i) && n.core.peers[w.nodes[l].name].isMember() {
