@@ -228,3 +228,21 @@ func TestCertificateDescribesWhatCallersSee(t *testing.T) {
 		})
 	}
 }
+
+// For a dial, package tls chooses among Certificates by their authorities.
+func TestCertificateOfANodeThatOnlyDialsNeedNotComeFirst(t *testing.T) {
+	const anyUsage = x509.ExtKeyUsageAny
+	authority := signCertificate(t, nil, "authority", anyUsage, 365*day)
+	otherAuthority := signCertificate(t, nil, "other", anyUsage, 365*day)
+	foreign := signCertificate(t, otherAuthority, "web", anyUsage, day)
+	own := signCertificate(t, authority, "a", anyUsage, 90*day)
+	peer := signCertificate(t, authority, "b", anyUsage, 90*day)
+	c := newCluster(t, mutualTLS)
+	c.join("b", tcp.Config{TLS: twoCertificates(authority, peer, peer)})
+	config := &tls.Config{RootCAs: poolOf(authority), Certificates: []tls.Certificate{*foreign, *own}}
+	a := c.join("a", tcp.Config{TLS: config})
+
+	require.NoError(t, call(t, a, "b"))
+	require.NoError(t, a.Certificate().Problem)
+	require.Equal(t, own.Leaf.NotAfter, a.Certificate().NotAfter)
+}
