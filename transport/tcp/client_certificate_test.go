@@ -196,6 +196,7 @@ func TestCertificateDescribesWhatCallersSee(t *testing.T) {
 	const anyUsage = x509.ExtKeyUsageAny
 	authority := signCertificate(t, nil, "authority", anyUsage, 365*day)
 	first := signCertificate(t, authority, "b", anyUsage, day)
+	expired := signCertificate(t, authority, "b", anyUsage, -time.Hour)
 	renewed := signCertificate(t, authority, "b", anyUsage, 90*day)
 	for _, row := range []struct {
 		name         string
@@ -206,6 +207,8 @@ func TestCertificateDescribesWhatCallersSee(t *testing.T) {
 		{"only callbacks", nil, "", renewed},
 		{"Certificates too", []tls.Certificate{*first}, "", first},
 		{"Certificates and a ServerName", []tls.Certificate{*first}, "cluster", renewed},
+		{"the first has expired", []tls.Certificate{*expired}, "", renewed},
+		{"the first has expired, and a ServerName", []tls.Certificate{*expired}, "cluster", renewed},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			c := newCluster(t, mutualTLS)
@@ -225,8 +228,56 @@ func TestCertificateDescribesWhatCallersSee(t *testing.T) {
 			require.NoError(t, call(t, c.join("a", tcp.Config{TLS: caller}), "b"))
 			require.Equal(t, row.want.Leaf.NotAfter, seen.Load().NotAfter)
 			require.Equal(t, row.want.Leaf.NotAfter, b.Certificate().NotAfter)
+			require.NoError(t, b.Certificate().Problem)
+			require.Equal(t, row.certificates, config.Certificates, "the configuration of the program has changed")
 		})
 	}
+}
+
+func TestExpiredFirstCertificateWithoutARenewalIsAProblem(t *testing.T) {
+	const anyUsage = x509.ExtKeyUsageAny
+	authority := signCertificate(t, nil, "authority", anyUsage, 365*day)
+	expired := signCertificate(t, authority, "b", anyUsage, -time.Hour)
+	renewed := signCertificate(t, authority, "b", anyUsage, 90*day)
+	own := signCertificate(t, authority, "a", anyUsage, day)
+	for name, get := range map[string]func(*tls.ClientHelloInfo) (*tls.Certificate, error){
+		"the callback has none":     func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return nil, nil },
+		"the callback has the same": func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return expired, nil },
+		"the callback needs a server name": func(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
+			if hello.ServerName != "b" {
+				return nil, errors.New("unknown server name")
+			}
+			return renewed, nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, mutualTLS)
+			config := twoCertificates(authority, nil, renewed)
+			config.Certificates = []tls.Certificate{*expired}
+			config.GetCertificate = get
+			b := c.join("b", tcp.Config{TLS: config})
+			a := c.join("a", tcp.Config{TLS: twoCertificates(authority, own, own)})
+
+			require.ErrorContains(t, call(t, a, "b"), "expired")
+			require.ErrorContains(t, b.Certificate().Problem, "expired")
+			require.Equal(t, expired.Leaf.NotAfter, b.Certificate().NotAfter)
+		})
+	}
+}
+
+func TestNodeThatOnlyDialsHasNoProblemAfterARenewal(t *testing.T) {
+	const anyUsage = x509.ExtKeyUsageAny
+	authority := signCertificate(t, nil, "authority", anyUsage, 365*day)
+	renewed := signCertificate(t, authority, "a", anyUsage, 90*day)
+	peer := signCertificate(t, authority, "b", anyUsage, 90*day)
+	c := newCluster(t, mutualTLS)
+	c.join("b", tcp.Config{TLS: twoCertificates(authority, peer, peer)})
+	config := twoCertificates(authority, renewed, renewed)
+	config.Certificates = []tls.Certificate{*signCertificate(t, authority, "a", anyUsage, -time.Hour)}
+	a := c.join("a", tcp.Config{TLS: config})
+
+	require.NoError(t, call(t, a, "b"))
+	require.NoError(t, a.Certificate().Problem)
 }
 
 // For a dial, package tls chooses among Certificates by their authorities.
