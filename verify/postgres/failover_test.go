@@ -34,7 +34,7 @@ func TestStoreServesAgainAfterAFailover(t *testing.T) {
 	writable := pgtest.Advised(t, packageComment, "target_session_attrs")
 	pgtest.RunTogether(t, map[string]func(*testing.T){
 		// The URL has no connect_timeout, and lib/pq would keep its connections:
-		// docs/known-faults.md#libpq-stays-on-a-frozen-primary
+		// see "Failover" in the comment of package retry/postgres.
 		"frozen primary":    func(t *testing.T) { testFailover(t, (*pgtest.Pair).FreezePrimary, "", "pgx") },
 		"demoted primary":   func(t *testing.T) { testFailover(t, (*pgtest.Pair).DemotePrimary, writable, drivers...) },
 		"silent first host": testSilentFirstHost,
