@@ -98,10 +98,13 @@ func (w *window) noteBatch(hasArrived bool) {
 // batchPieces returns the size of a batch beside which the round trip of its request costs little.
 func (w window) batchPieces() int { return min(1+8*(w.size-1), w.batchLimit) }
 
+// maxFetchTimeout limits the time that the estimate of a link gives to a call that fetches data.
+const maxFetchTimeout = 8 * time.Second
+
 // timeout returns the least time that a call gets. Six round trips allow for the dial of a connection.
 func (w window) timeout(kind requestKind) time.Duration {
 	if kind.fetchesData() {
-		return min(6*w.roundTrip()+2*w.pieceTime, lastTimeout)
+		return min(6*w.roundTrip()+2*w.pieceTime, maxFetchTimeout)
 	}
 	return 6 * w.roundTrip()
 }
