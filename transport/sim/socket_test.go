@@ -157,6 +157,35 @@ func TestDialErrors(t *testing.T) {
 	})
 }
 
+func TestDialWhoseAnswersAreLost(t *testing.T) {
+	heal := (*World).Heal
+	for _, test := range []struct {
+		name  string
+		after time.Duration
+		then  func(*World)
+		want  error
+	}{
+		{"the last answer arrives", 62 * time.Second, heal, nil},
+		{"the link heals too late", 70 * time.Second, heal, syscall.ETIMEDOUT},
+		{"the listener crashes", 5 * time.Second, func(w *World) { w.Crash("b") }, syscall.ETIMEDOUT},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			Run(t, Config{Faults: steady}, func(w *World) {
+				t := w.T()
+				a := w.Join("a")
+				_, err := w.Join("b").Listen("tcp", ":80")
+				require.NoError(t, err)
+				w.Cut("b", "a")
+				defer time.AfterFunc(test.after, func() { test.then(w) }).Stop()
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+				defer cancel()
+				_, err = a.DialContext(ctx, "tcp", "b:80")
+				require.ErrorIs(t, err, test.want)
+			})
+		})
+	}
+}
+
 func TestCrashResetsConnections(t *testing.T) {
 	Run(t, Config{Faults: steady}, func(w *World) {
 		t := w.T()
