@@ -15,8 +15,8 @@ import (
 // All goroutines of a process share two things that a World has to control: the random
 // numbers that the library draws by default, and net.DefaultResolver, which ordinary
 // clients use to look up names. This file replaces both when the process starts. A goroutine
-// that does not run in a World gets the numbers of the standard library and the addresses of
-// the real network.
+// outside of any synctest bubble gets the numbers of the standard library and the addresses of
+// the real network. While a World runs, the goroutines of all bubbles count as its own.
 //
 // A seed has to repeat a failure also if the tested service uses retry, breaker or lb with their
 // defaults. And gRPC, pgx and go-redis look up names with net.DefaultResolver, whatever function

@@ -12,7 +12,7 @@ import (
 
 // Seeds calls f with n seeds, one after the other, in subtests named "seed=1", "seed=2"
 // and so on. It stops after the first one that fails, and logs the command that repeats
-// it. Usually f calls Run with Config.Seed set to seed.
+// it. If f calls Run, it must set Config.Seed to seed, or all subtests repeat one run.
 //
 // Two environment variables apply to all tests that use Seeds. SIM_SEEDS replaces n, and
 // SIM_SEED is the first seed:

@@ -78,6 +78,13 @@ var failing = map[string]func(t *testing.T){
 			w.Crash("server")
 		})
 	},
+	"one group": func(t *testing.T) {
+		Run(t, Config{}, func(w *World) {
+			w.Join("a")
+			w.Partition([]string{"a"})
+			w.T().Error("wrong")
+		})
+	},
 	"real network": func(t *testing.T) {
 		l, err := net.Listen("tcp", "127.0.0.1:0")
 		require.NoError(t, err)
@@ -164,6 +171,7 @@ func TestFailureReport(t *testing.T) {
 		"real network": {"panic: sim: for 5s the test has waited for something outside", "[IO wait", "sim.readFromRealNetwork"},
 		"real process": {"panic: sim: for 5s the test has waited for something outside", "exec.(*Cmd).Run"},
 		"real lock":    {"panic: sim: for 5s the test has waited for something outside", "[sync.Mutex.Lock", "sim.lockTwice"},
+		"one group":    {"sim: partition [a] cuts no link"},
 		"no seeds":     {"Seeds was called with n = 0: must be at least 1"},
 		"config":       {"sim: invalid: Config.Queue is -1"},
 	} {

@@ -494,3 +494,27 @@ func TestARestartEndsAPause(t *testing.T) {
 		require.Equal(w.T(), "hello", <-arrived)
 	})
 }
+
+// A test may draw its groups, so fewer than two are legal. Unlike Heal, they leave a cut.
+func TestPartitionWithoutTwoGroupsEndsAnEarlierOne(t *testing.T) {
+	all := []string{"a", "b", "c"}
+	for name, groups := range map[string][][]string{"no group": nil, "one group": {all}, "an empty side": {nil, all}} {
+		t.Run(name, func(t *testing.T) {
+			Run(t, Config{}, func(w *World) {
+				a := w.Join("a")
+				call := func(to string) error {
+					w.Join(to).Serve("s", func(context.Context, string, []byte) ([]byte, error) { return nil, nil })
+					ctx, cancel := context.WithTimeout(w.T().Context(), time.Second)
+					defer cancel()
+					_, err := a.Call(ctx, to, "s", nil)
+					return err
+				}
+				w.Cut("a", "c")
+				w.Partition(all[:1], all[1:])
+				w.Partition(groups...)
+				require.NoError(w.T(), call("b"))
+				require.ErrorIs(w.T(), call("c"), context.DeadlineExceeded)
+			})
+		})
+	}
+}
