@@ -1,6 +1,7 @@
 package rafttest_test
 
 import (
+	"cmp"
 	"io"
 	"slices"
 	"strings"
@@ -90,7 +91,42 @@ func changeEach(entries []raft.Entry, change func(*raft.Entry)) []raft.Entry {
 }
 
 func faults() []fault {
-	return slices.Concat(savingFaults(), logFaults(), loadingFaults(), writingFaults(), readingFaults(), narrowFields())
+	return slices.Concat(savingFaults(), logFaults(), loadingFaults(), writingFaults(), readingFaults(), narrowFields(), identityFaults())
+}
+
+// A forgetfulStorage keeps its identity in a field, so that a fault can remove it.
+type forgetfulStorage struct {
+	faultyStorage
+	identity raft.Identity
+}
+
+func (f *forgetfulStorage) Identify(id raft.Identity) (raft.Identity, error) {
+	f.identity = cmp.Or(f.identity, id)
+	return f.identity, nil
+}
+
+// identityFaults are faults of a storage that keeps its identity in the first file of its log.
+func identityFaults() []fault {
+	return []fault{
+		{"Compact removes the identity", "IdentityIsKept", func(s raft.Storage) raft.Storage {
+			f := &forgetfulStorage{faultyStorage: faultyStorage{Storage: s}}
+			f.compact = func(index uint64) uint64 {
+				f.identity = raft.Identity{}
+				return index
+			}
+			return f
+		}},
+		{"ResetTo removes the identity", "IdentityIsKept", func(s raft.Storage) raft.Storage {
+			f := &forgetfulStorage{faultyStorage: faultyStorage{Storage: s}}
+			f.save = func(b raft.Batch) raft.Batch {
+				if b.ResetTo != 0 {
+					f.identity = raft.Identity{}
+				}
+				return b
+			}
+			return f
+		}},
+	}
 }
 
 // narrowFields are faults of a storage that has too few bits for a number.

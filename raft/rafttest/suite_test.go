@@ -52,6 +52,20 @@ func TestNoFault(t *testing.T) {
 	}
 }
 
+// No Node saves an entry twice, so a Storage may refuse that.
+func TestIdentityCaseSavesNoEntryTwice(t *testing.T) {
+	var indexes []uint64
+	recording := saving("", "", func(b raft.Batch) raft.Batch {
+		for _, e := range b.Entries {
+			indexes = append(indexes, e.Index)
+		}
+		return b
+	})
+	i := slices.IndexFunc(rafttest.Cases(), func(c rafttest.Case) bool { return c.Name == "IdentityIsKept" })
+	require.Empty(t, runCase(t, rafttest.Cases()[i], recording))
+	require.IsIncreasing(t, indexes)
+}
+
 // runCase runs a case on a MemoryStorage with a fault, and returns the failures.
 func runCase(t *testing.T, c rafttest.Case, f fault) []string {
 	kept := map[string]raft.Storage{}
