@@ -214,11 +214,80 @@ func TestRestartRepairsAWrongState(t *testing.T) {
 		c.propose(2, "y")
 		c.pass(time.Second)
 		c.Contains(c.nodes["b"].Status().Problem, "the snapshot differs")
+		c.Empty(c.nodes["b"].Status().SnapshotFailure, "a wrong state is worse than a long log")
 		c.crash("b")
 		c.start("b")
 		c.ready("b")
 		c.expect("xxyy")
 		c.Empty(c.nodes["b"].Status().Problem)
+	})
+}
+
+var errNoSpace = errors.New("no space for a snapshot")
+
+// A tightStorage has room for the log, but none for a snapshot while full is set.
+type tightStorage struct {
+	raft.Storage
+	full *atomic.Bool
+}
+
+func (s tightStorage) CreateSnapshot(info raft.SnapshotInfo) (raft.SnapshotWriter, error) {
+	if s.full.Load() {
+		return nil, errNoSpace
+	}
+	return s.Storage.CreateSnapshot(info)
+}
+
+// withTightStorage gives d a tightStorage.
+func withTightStorage(full *atomic.Bool) setup {
+	return setup{checkpoints: 2, configure: func(name string, config *Config) {
+		if name == "d" {
+			config.Storage = tightStorage{config.Storage, full}
+		}
+	}}
+}
+
+func TestFailedCheckpointIsToldFromALostQuorum(t *testing.T) {
+	var full atomic.Bool
+	simulate(t, withTightStorage(&full), func(c *cluster) {
+		full.Store(true)
+		c.propose(2, "x")
+		c.pass(time.Second)
+		s := c.nodes["d"].Status()
+		c.Contains(s.SnapshotFailure, errNoSpace.Error())
+		c.Equal(s.SnapshotFailure, s.Problem)
+
+		c.Partition(c.names[:2], c.names[2:])
+		c.pass(10 * time.Second)
+		s = c.nodes["d"].Status()
+		c.Contains(s.SnapshotFailure, errNoSpace.Error())
+		c.Contains(s.Problem, "no quorum")
+
+		c.Heal()
+		full.Store(false)
+		c.propose(2, "x")
+		c.pass(35 * time.Second)
+		s = c.nodes["d"].Status()
+		c.Empty(s.SnapshotFailure)
+		c.Empty(s.Problem)
+	})
+}
+
+// This node does not merely keep a long log. It lacks batches, so it cannot vote.
+func TestFailedTransferIsNoSnapshotFailure(t *testing.T) {
+	var full atomic.Bool
+	simulate(t, withTightStorage(&full), func(c *cluster) {
+		c.Partition([]string{"d"}, []string{"a", "b", "c", "ann"})
+		c.propose(8, "x")
+		full.Store(true)
+		c.Heal()
+		c.pass(10 * time.Second)
+		for range 10 {
+			c.pass(1030 * time.Millisecond)
+			s := c.nodes["d"].Status()
+			c.Contains(s.Problem, errNoSpace.Error())
+			c.Empty(s.SnapshotFailure)
+		}
 	})
 }
 
