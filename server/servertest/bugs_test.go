@@ -36,6 +36,7 @@ const (
 	checksBeforePropose bug = "a handler checks before Propose"
 	localKeys           bug = "each node has its own idempotency keys" // AnchorNet-Org/AnchorNet-Backend#221
 	staleCache          bug = "a cache of reads is stale"
+	leaderReadsLocally  bug = "the leader reads without Barrier"
 	errorMeansNo        bug = "every error means not done"
 	uncertainMeansYes   bug = "an uncertain answer means done"
 	retriesUncertain    bug = "a handler retries an uncertain command"
@@ -74,6 +75,7 @@ func TestBugsAreFound(t *testing.T) {
 		{checksBeforePropose, `Check fails(?s:.*)"sell"(?s:.*)before Propose`, false},
 		{localKeys, `Check fails(?s:.*)repeats`, false},
 		{staleCache, "a cache", false},
+		{leaderReadsLocally, `is cut off until another node leads\n.*a read on n\d does not find(?s:.*)call Barrier`, true},
 		{errorMeansNo, `whose write has returned raft.ErrDropped(?s:.*)ErrUncertain`, false},
 		{uncertainMeansYes, "No command contains the key", false},
 		{retriesUncertain, twice + "|from a retry", false},

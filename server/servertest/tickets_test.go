@@ -88,6 +88,9 @@ func (o *office) read(ctx context.Context, key string) (bool, error) {
 	if found, ok := o.cache.Load(key); ok {
 		return found.(bool), nil
 	}
+	if o.bug == leaderReadsLocally && o.server.Node.Status().Role == raft.Leader {
+		return o.get("notes", key) == 1, nil
+	}
 	err := o.server.Node.Barrier(ctx)
 	found := o.get("notes", key) == 1
 	if err == nil && o.bug == staleCache {
