@@ -40,14 +40,41 @@ var headlines = []headline{
 	{"ratelimit: p99 latency at twice the limit", "libraries whose wait is tuned", "overload", "RateLimit", "load=2 | p99"},
 }
 
-// lead returns the last column of the row, or nothing if the sections do not have it.
-func (h headline) lead(sections map[string]string) string {
+// A headlineLead is one lead of a row. Its setting is as column.setting returns it.
+type headlineLead struct{ setting, text string }
+
+// leads returns the leads of the row, beginning with that of the default. It returns none if the sections do not
+// have the row.
+func (h headline) leads(sections map[string]string) (leads []headlineLead) {
 	_, table, _ := strings.Cut(sections[h.section], "## "+h.table+"\n")
 	table, _, _ = strings.Cut(table, "##")
-	_, row, _ := strings.Cut(table, "\n| "+h.row+" |")
-	row, _, _ = strings.Cut(row, "\n")
-	row = strings.TrimSuffix(row, "|")
-	return strings.TrimSpace(row[strings.LastIndex(row, "|")+1:])
+	titles, cells := cellsAfter(table, " | unit"), cellsAfter(table, " "+h.row)
+	for i, title := range titles {
+		setting, isLead := strings.CutPrefix(title, "lead")
+		if isLead && i < len(cells) && cells[i] != "" {
+			leads = append(leads, headlineLead{setting, cells[i]})
+		}
+	}
+	return leads
+}
+
+// cellsAfter returns the other cells of the line of a table that has this beginning.
+func cellsAfter(table, beginning string) (cells []string) {
+	_, line, _ := strings.Cut(table, "\n|"+beginning+" |")
+	line, _, _ = strings.Cut(line, "\n")
+	for cell := range strings.SplitSeq(line, "|") {
+		cells = append(cells, strings.TrimSpace(cell))
+	}
+	return cells
+}
+
+// lead returns all leads of the row as one text.
+func (h headline) lead(sections map[string]string) string {
+	var texts []string
+	for _, l := range h.leads(sections) {
+		texts = append(texts, l.text+l.setting)
+	}
+	return strings.Join(texts, ", and ")
 }
 
 func measuredHeadlines(sections map[string]string) []headline {
@@ -65,13 +92,29 @@ func headlineTable(sections map[string]string) string {
 
 const chartFile = "headlines.svg"
 
-// headlineChart returns an SVG image with a bar for each headline. The bars begin at 1 on a
+// A bar shows one lead of a headline.
+type bar struct{ label, lead string }
+
+func headlineBars(sections map[string]string) (bars []bar) {
+	for _, h := range headlines {
+		for _, l := range h.leads(sections) {
+			label := h.label
+			if l.setting != "" {
+				label = "the same" + l.setting
+			}
+			bars = append(bars, bar{label, l.text})
+		}
+	}
+	return bars
+}
+
+// headlineChart returns an SVG image with the bars of the headlines. The bars begin at 1 on a
 // logarithmic axis, so that half and twice the speed have the same length.
 func headlineChart(sections map[string]string) string {
 	const width, rowHeight, labelEnd, xOfOne, perDoubling = 880, 22, 380, 630, 40
 	const lowest, highest = 1.0 / 64, 16
 	x := func(lead float64) float64 { return xOfOne + perDoubling*math.Log2(min(max(lead, lowest), highest)) }
-	rows := measuredHeadlines(sections)
+	rows := headlineBars(sections)
 	bottom := rowHeight*len(rows) + 8
 	var b strings.Builder
 	fmt.Fprintf(&b, `<svg xmlns="http://www.w3.org/2000/svg" width="%d" height="%d" font-family="sans-serif" font-size="13">`+"\n", width, bottom+rowHeight)
@@ -79,8 +122,8 @@ func headlineChart(sections map[string]string) string {
 	for tick := lowest; tick <= highest; tick *= 4 {
 		fmt.Fprintf(&b, `<path d="M%.0f 4V%d" stroke="#ddd"/><text x="%.0f" y="%d" text-anchor="middle" fill="#555">%.2g×</text>`+"\n", x(tick), bottom, x(tick), bottom+15, tick)
 	}
-	for i, h := range rows {
-		lead, isTie := readLead(h.lead(sections))
+	for i, row := range rows {
+		lead, isTie := readLead(row.lead)
 		y, color := rowHeight*i+15, "#2a6fb0"
 		switch {
 		case isTie:
@@ -88,9 +131,9 @@ func headlineChart(sections map[string]string) string {
 		case lead < 1:
 			color = "#d9822b"
 		}
-		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, labelEnd, y+5, html.EscapeString(h.label))
+		fmt.Fprintf(&b, `<text x="%d" y="%d" text-anchor="end">%s</text>`, labelEnd, y+5, html.EscapeString(row.label))
 		fmt.Fprintf(&b, `<path d="M%d %dH%.0f" stroke="%s" stroke-width="14"/>`, xOfOne, y, x(lead), color)
-		fmt.Fprintf(&b, `<text x="%.0f" y="%d">%s</text>`+"\n", max(x(lead), xOfOne)+6, y+5, h.lead(sections))
+		fmt.Fprintf(&b, `<text x="%.0f" y="%d">%s</text>`+"\n", max(x(lead), xOfOne)+6, y+5, row.lead)
 	}
 	b.WriteString("</svg>\n")
 	return b.String()

@@ -9,7 +9,8 @@
 //
 // Each section begins with the package comment of its benchmarks, which states their method, and each
 // table with the comment of its benchmark. A benchmark is named Name/param=value/.../impl=name. If an
-// implementation has a weaker guarantee, /without=text follows. A rate comes with the metric cpu-µs/op.
+// implementation has a weaker guarantee, /without=text follows. If ours has a setting whose lead the
+// table should show too, /with=setting follows. A rate comes with the metric cpu-µs/op.
 //
 // The implementations alternate, because the program makes a pass over the benchmarks of a folder for
 // each run, in a new process. A benchmark with a costly start can instead make all runs in one pass.

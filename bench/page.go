@@ -36,6 +36,7 @@ const legend = `## How to read the tables
 - Compare values only within a row, because tables and rows can come from different machines.
 - The time beside a rate is the processor time for one operation, of clients and servers together.
 - A column in *italics* has a weaker guarantee, and its title says what it leaves out. It counts neither for the lead nor for the best value.
+- A column "parley with" has a setting that is not the default. It gets a lead of its own.
 - A lead above 100 is left out, because the libraries then do different work.
 `
 

@@ -11,6 +11,7 @@ import (
 // A column is one implementation in a table.
 type column struct {
 	impl    string
+	with    string // a setting that differs from our default, if any
 	without string // what its guarantee leaves out, if it is weaker than ours
 }
 
@@ -29,7 +30,8 @@ var (
 )
 
 // parse reads the output of go test -bench. Benchmarks must be named
-// Benchmark<Name>/<param>=<value>/.../impl=<name>, and /without=<text> follows for a weaker guarantee.
+// Benchmark<Name>/<param>=<value>/.../impl=<name>, and /without=<text> follows for a weaker guarantee,
+// or /with=<setting> for a setting of ours.
 // go test prints the name before a run and the values after it, so the log of a library can stand
 // between them.
 func parse(output string) (results []result, err error) {
@@ -69,7 +71,8 @@ func newResult(benchmark string) (result, error) {
 	name, params, _ := strings.Cut(path, "/")
 	impl, without, _ := strings.Cut(impl, "/without=")
 	without = strings.ReplaceAll(without, "_", " ") // go test has replaced the spaces
-	return result{name, params, column{impl, without}, map[string][]float64{}}, nil
+	impl, with, _ := strings.Cut(impl, "/with=")
+	return result{name, params, column{impl, with, without}, map[string][]float64{}}, nil
 }
 
 func (r result) hasNameOf(other result) bool {

@@ -11,6 +11,9 @@ import (
 
 const ours = "parley"
 
+// withMark stands before a setting in the titles of its column and of its lead.
+const withMark = " with "
+
 // writeTables prints a table for each benchmark, with a row for each parameter and
 // unit, and a column for each implementation. Ours is the first column, and the weaker ones are the
 // last. A benchmark without ours has no table. The notes stand above the tables of their names.
@@ -35,13 +38,22 @@ func writeTable(w io.Writer, name, note string, table []result) {
 	for _, c := range columns {
 		fmt.Fprintf(w, " %s |", c.title())
 	}
-	fmt.Fprintf(w, " lead |\n|---|---|%s---:|\n", strings.Repeat("---:|", len(columns)))
+	leading := withLead(columns)
+	for _, c := range leading {
+		fmt.Fprintf(w, " lead%s |", c.setting())
+	}
+	fmt.Fprintf(w, "\n|---|---|%s\n", strings.Repeat("---:|", len(columns)+len(leading)))
 	for _, params := range unique(table, func(r result) string { return r.params }) {
 		results := only(table, func(r result) bool { return r.params == params })
 		for _, unit := range unitsOf(results) {
 			row{params, unit, results}.write(w, columns)
 		}
 	}
+}
+
+// withLead returns the columns that get a lead: our default, and each of our settings.
+func withLead(columns []column) []column {
+	return slices.DeleteFunc(slices.Clone(columns), func(c column) bool { return c.impl != ours || c.isWeaker() })
 }
 
 func (c column) isWeaker() bool { return c.without != "" }
@@ -63,11 +75,19 @@ func (c column) title() string {
 	if c.isWeaker() {
 		return fmt.Sprintf("*%s, without %s*", c.impl, c.without)
 	}
-	return c.impl
+	return c.impl + c.setting()
 }
 
-// unitsOf lists the units that have a row. If a rate was measured, these are the rates, the memory and
-// the 99th percentile. Otherwise they are all but those of allocations.
+// setting returns the end of a title, or nothing for a default.
+func (c column) setting() string {
+	if c.with == "" {
+		return ""
+	}
+	return withMark + c.with
+}
+
+// unitsOf lists the units that have a row. If a rate was measured, these are the rates, the memory,
+// the failures and the 99th percentile. Otherwise they are all but those of allocations.
 func unitsOf(results []result) []string {
 	var units []string
 	for _, r := range results {
@@ -79,7 +99,9 @@ func unitsOf(results []result) []string {
 	if len(rates) == 0 {
 		return slices.DeleteFunc(units, func(unit string) bool { return unit == "B/op" || unit == "allocs/op" })
 	}
-	others := slices.DeleteFunc(units, func(unit string) bool { return unit != p99 && !strings.HasPrefix(unit, "MiB-") })
+	others := slices.DeleteFunc(units, func(unit string) bool {
+		return unit != p99 && unit != failedCalls && !strings.HasPrefix(unit, "MiB-")
+	})
 	return append(rates, others...)
 }
 
@@ -95,7 +117,10 @@ func (r row) write(w io.Writer, columns []column) {
 	for _, c := range columns {
 		fmt.Fprintf(w, "%s |", r.cell(c))
 	}
-	fmt.Fprintf(w, " %s |\n", r.lead())
+	for _, c := range withLead(columns) {
+		fmt.Fprintf(w, " %s |", r.lead(c))
+	}
+	fmt.Fprintln(w)
 }
 
 // cell returns the text of a column behind a space, or nothing if it was not measured.
@@ -147,9 +172,9 @@ func (r row) cost(values []float64) float64 {
 	return median(values)
 }
 
-// lead returns the text of the last column.
-func (r row) lead() string {
-	us, peer := r.values(column{impl: ours}, r.unit), r.best(column.isPeer)
+// lead returns the text for the lead of one of our columns.
+func (r row) lead(c column) string {
+	us, peer := r.values(c, r.unit), r.best(column.isPeer)
 	switch {
 	case oneIsBest(r.unit):
 		return ""

@@ -62,6 +62,24 @@ BenchmarkAppend/n=2/impl=parley-2               1  200 op/s`)
 	require.Contains(t, b.String(), "| n=2 | op/s | **200** | | 900 |  |\n")
 }
 
+func TestASettingHasALeadOfItsOwn(t *testing.T) {
+	results, err := parse(`
+BenchmarkPut/n=1/impl=parley-2           1  50 op/s   7 failures
+BenchmarkPut/n=1/impl=parley/with=N=2-2  1  300 op/s  0 failures
+BenchmarkPut/n=1/impl=peer-2             1  100 op/s  0 failures`)
+	require.NoError(t, err)
+	var b strings.Builder
+	writeTables(&b, results, nil)
+	require.Equal(t, `
+## Put
+
+| | unit | parley | parley with N=2 | peer | lead | lead with N=2 |
+|---|---|---:|---:|---:|---:|---:|
+| n=1 | op/s | 50 | **300** | 100 | 0.5× (one value) | 3× (one value) |
+| n=1 | failures | 7 | **0** | **0** |  |  |
+`, b.String())
+}
+
 func TestALeadIsATieIfItsRangeIncludesOne(t *testing.T) {
 	for _, c := range []struct {
 		dividends, divisors []float64

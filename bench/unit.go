@@ -9,6 +9,7 @@ import (
 const (
 	p99           = "p99-µs"
 	processorTime = "cpu-µs/op"
+	failedCalls   = "failures"
 )
 
 // isRate reports whether a unit is a rate.
