@@ -35,16 +35,20 @@ import (
 const kvVariable = "BENCH_NETWORK_KV"
 
 func TestMain(m *testing.M) {
+	var err error
 	switch {
 	case os.Getenv("BENCH_NETWORK") == "":
 		fmt.Println("skipped: this folder needs root, and runs only with BENCH_NETWORK=1")
+	case os.Getenv(nodeVariable) != "":
+		err = runNode(os.Getenv(nodeVariable))
 	case os.Getenv(kvVariable) != "":
 		servers.Main(m)
 	default:
-		if err := runIsolated(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-			os.Exit(1)
-		}
+		err = runIsolated()
+	}
+	if err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		os.Exit(1)
 	}
 }
 

@@ -162,20 +162,37 @@ func (c kvClient) role() (leads bool, term int, err error) {
 	return info["leader"] == info["node"], term, err
 }
 
-func startEtcd(t testing.TB, s *site) (clients store) {
+func startEtcd(t testing.TB, s *site) store {
+	return startCluster(t, s, etcdCommand, commandTimeout).store
+}
+
+func etcdCommand(t testing.TB, s *site, h *wan.Host) *exec.Cmd {
+	return servers.Etcd{
+		Name: h.Name, Dir: s.path(h, "data"), Certificates: s.path(h, "certs"),
+		ClientURL: "http://" + clientAddress, PeerURL: "https://" + peerAddress(h), Cluster: peerList(s, "https://"),
+	}.Command(t)
+}
+
+// A cluster is a store whose servers answer the client of etcd.
+type cluster struct {
+	store
+	site      *site
+	processes []*exec.Cmd
+}
+
+// startCluster starts a server on each host. The timeout is that of a command.
+func startCluster(t testing.TB, s *site, command func(testing.TB, *site, *wan.Host) *exec.Cmd, timeout time.Duration) cluster {
+	started := cluster{site: s}
 	for _, h := range s.Hosts {
-		startProcess(t, h, servers.Etcd{
-			Name: h.Name, Dir: s.path(h, "data"), Certificates: s.path(h, "certs"),
-			ClientURL: "http://" + clientAddress, PeerURL: "https://" + peerAddress(h), Cluster: peerList(s, "https://"),
-		}.Command(t))
+		started.processes = append(started.processes, startProcess(t, h, command(t, s, h)))
 		c, err := clientv3.New(clientv3.Config{
 			Endpoints: []string{clientAddress}, Logger: zap.NewNop(), DialOptions: []grpc.DialOption{grpc.WithContextDialer(h.Dial)},
 		})
 		require.NoError(t, err)
 		t.Cleanup(func() { _ = c.Close() })
-		clients = append(clients, etcdClient{servers.EtcdConnection{Client: c, Timeout: commandTimeout}})
+		started.store = append(started.store, etcdClient{servers.EtcdConnection{Client: c, Timeout: timeout}})
 	}
-	return clients
+	return started
 }
 
 type etcdClient struct{ servers.EtcdConnection }
