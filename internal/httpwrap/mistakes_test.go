@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -77,6 +78,51 @@ func TestWrongLengthIsFoundWithoutItsError(t *testing.T) {
 			require.Equal(t, want, callerror.Of(t.Context(), err), "%T of length %d", body, length)
 		}
 	}
+}
+
+type roundTripFunc func(*http.Request) (*http.Response, error)
+
+func (f roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
+
+// The source of a body may change the trailer until the body ends, also after RoundTrip has returned.
+func TestTrailerIsReadOnlyWhileTheSourceCannotChangeIt(t *testing.T) {
+	for name, test := range map[string]struct {
+		before, during string // the values in the trailer
+		bodyEnds       bool
+		want           callerror.Reason
+	}{
+		"invalid from the start":         {"a\nb", "4", false, callerror.Rejected},
+		"invalid before the body ends":   {"", "a\nb", false, callerror.Failed},
+		"invalid at the end of the body": {"", "a\nb", true, callerror.Rejected},
+		"valid at the end of the body":   {"", "4", true, callerror.Failed},
+	} {
+		t.Run(name, func(t *testing.T) {
+			req := httptest.NewRequest("PUT", "http://shop/", file{strings.NewReader("body")})
+			req.Trailer = http.Header{"Size": {test.before}}
+			_, err := httpwrap.NewNext(roundTripFunc(func(r *http.Request) (*http.Response, error) {
+				req.Trailer.Set("Size", test.during)
+				require.Equal(t, req.Trailer, r.Trailer, "the transport needs the late values")
+				if test.bodyEnds {
+					_, _ = io.Copy(io.Discard, r.Body)
+				}
+				return nil, &net.OpError{Op: "write", Err: net.ErrClosed}
+			})).Send(req)
+			require.Equal(t, test.want, callerror.Of(t.Context(), err))
+		})
+	}
+}
+
+// The race detector fails this test if Send reads the trailer after the failure.
+func TestSourceMaySetTheTrailerAfterAFailure(t *testing.T) {
+	req := httptest.NewRequest("PUT", "http://shop/", file{strings.NewReader("body")})
+	req.Trailer = http.Header{"Size": nil}
+	var source sync.WaitGroup
+	defer source.Wait()
+	_, err := httpwrap.NewNext(roundTripFunc(func(*http.Request) (*http.Response, error) {
+		source.Go(func() { req.Trailer.Set("Size", "0") })
+		return nil, &net.OpError{Op: "write", Err: net.ErrClosed}
+	})).Send(req)
+	require.Equal(t, callerror.Failed, callerror.Of(t.Context(), err))
 }
 
 // The web framework gin asserts this method without a check when it sends a stream.
