@@ -60,6 +60,10 @@ func TestWrapChangesNothingInEcho5(t *testing.T) {
 			"panic":    func(*echo.Context) error { panic("bug") },
 			"file":     echo.WrapHandler(http.HandlerFunc(serveFile)),
 			"events":   echo.WrapHandler(http.HandlerFunc(serveEvents)),
+			"raw-writer": func(c *echo.Context) error {
+				serveAfterContinue(must(echo.UnwrapResponse(c.Response())).ResponseWriter)
+				return nil
+			},
 		},
 	}.run(t)
 }

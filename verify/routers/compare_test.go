@@ -176,3 +176,11 @@ func serveEvents(w http.ResponseWriter, _ *http.Request) {
 		_ = http.NewResponseController(w).Flush()
 	}
 }
+
+// serveAfterContinue answers as a reverse proxy does for an upload that its backend cannot store.
+func serveAfterContinue(w http.ResponseWriter) {
+	w.WriteHeader(http.StatusContinue)
+	w.Header().Set("Content-Type", "text/plain")
+	w.WriteHeader(http.StatusInsufficientStorage)
+	_, _ = io.WriteString(w, "the disk is full")
+}
