@@ -36,6 +36,44 @@ func TestListReturnsAllPartsInOrder(t *testing.T) {
 	})
 }
 
+// memberWithLeases returns a member that is not running, and the sorted names of its leases.
+func memberWithLeases(count int) (m *member, names []string) {
+	m = &member{state: newState()}
+	holder := &session{node: "a"}
+	for i := range count {
+		name := fmt.Sprintf("room/%06d", i)
+		m.state.queues[name] = []*request{{session: holder, name: name}}
+		names = append(names, name)
+	}
+	return m, names
+}
+
+// A member drops names whenever it has collected 2*maxNames.
+func TestPartOfAListHasTheSmallestNames(t *testing.T) {
+	for _, count := range []int{maxNames, 2*maxNames - 1, 2 * maxNames, 2*maxNames + 1, 7 * maxNames} {
+		t.Run(fmt.Sprint(count), func(t *testing.T) {
+			m, want := memberWithLeases(count)
+			for after := ""; len(want) > 0; {
+				var got []string
+				for _, l := range m.list("room/", after) {
+					got = append(got, l.Name)
+				}
+				require.Equal(t, want[:min(len(want), maxNames)], got)
+				after, want = got[len(got)-1], want[len(got):]
+			}
+		})
+	}
+}
+
+// BenchmarkListPart returns the first part of a list of 100,000 leases.
+func BenchmarkListPart(b *testing.B) {
+	m, _ := memberWithLeases(100_000)
+	b.ReportAllocs()
+	for b.Loop() {
+		m.list("", "")
+	}
+}
+
 func TestRevokedLeaseEndsBeforeTheNextOneBegins(t *testing.T) {
 	for name, tt := range map[string]struct {
 		fault     func(w *world, held *Lease)
