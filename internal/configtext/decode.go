@@ -27,3 +27,8 @@ func Decode(b []byte) string {
 	}
 	return strings.NewReplacer("\ufeff", "", "\r\n", "\n", "\r", "\n").Replace(text) // a joined file can have several marks
 }
+
+// SeparatePEM adds the line end that package pem needs between two PEM files that were joined without one.
+func SeparatePEM(text []byte) []byte {
+	return bytes.ReplaceAll(text, []byte("----------BEGIN"), []byte("-----\n-----BEGIN"))
+}
