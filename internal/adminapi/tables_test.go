@@ -53,3 +53,20 @@ func TestSummaryOfAClusterCountsTheFailedMembers(t *testing.T) {
 		})
 	}
 }
+
+func TestSummaryOfAQueueLeavesOutTopicsThatCannotBeOpened(t *testing.T) {
+	intact, damaged := Topic{Name: "mail", First: 1, Next: 4, Bytes: 90}, Topic{Name: "orders", Error: "a file is missing"}
+	for name, test := range map[string]struct {
+		topics []Topic
+		want   string
+	}{
+		"no topics": {nil, "0 topics with 0 messages, 0 B."},
+		"intact":    {[]Topic{intact}, "1 topic with 3 messages, 90 B."},
+		"damaged":   {[]Topic{damaged}, "1 topic cannot be opened."},
+		"both":      {[]Topic{intact, damaged, damaged}, "1 topic with 3 messages, 90 B. 2 more topics cannot be opened."},
+	} {
+		t.Run(name, func(t *testing.T) {
+			require.Equal(t, test.want, Queue{Topics: test.topics}.table(time.Time{}).Summary)
+		})
+	}
+}

@@ -138,3 +138,19 @@ func TestLimitsOfALogHaveOneSeriesForEachTopic(t *testing.T) {
 	require.Regexp(t, `parley_problem{kind="near_limit",name="shop",severity="warning",source="\w+"} 1`, page)
 	require.Regexp(t, `parley_problem{kind="near_limit",name="shop",.*topic="orders"} 1`, page)
 }
+
+// damagedLog has a topic that it could not open, and one with a damaged record.
+type damagedLog struct{ fixedLog }
+
+func (damagedLog) Topics() []pubsub.Topic {
+	return []pubsub.Topic{{Name: "mail", Damage: "a file is missing"}, {Name: "orders", First: 1, Next: 8, Damage: "a record is damaged"}}
+}
+
+func TestTopicThatCannotBeOpenedHasAProblemAndNoNumbers(t *testing.T) {
+	c := metrics.New()
+	require.NoError(t, c.Add("shop", damagedLog{}))
+	page := text(t, c)
+	require.Regexp(t, `parley_problem{kind="data_damaged".*topic="mail"} 1`, page)
+	require.NotRegexp(t, `parley_pubsub_topic_.*topic="mail"`, page)
+	require.Contains(t, page, `parley_pubsub_topic_stored_messages{name="shop",topic="orders"} 7`)
+}
