@@ -41,5 +41,6 @@ func TestLeasesShowWhoLeads(t *testing.T) {
 		require.Contains(t, page, `parley_lease_held{name="shop"} 1`)
 		require.Contains(t, page, `parley_lease_acquired_total{name="shop"} 2`)
 		require.Contains(t, page, `parley_lease_lost_total{name="shop"} 0`)
+		require.Contains(t, page, `parley_lease_paused{name="shop"} 0`)
 	})
 }
