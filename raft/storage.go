@@ -28,7 +28,8 @@ type Storage interface {
 	Load() (State, error)
 
 	// Identify returns the identity of the storage. If it has none yet, Identify saves the
-	// given one durably and returns it. With the zero Identity, it saves nothing.
+	// given one durably and returns it. With the zero Identity, it saves nothing. The identity
+	// must stay when Compact or Batch.ResetTo removes entries.
 	Identify(id Identity) (Identity, error)
 
 	// Save returns when the batch is saved durably. If the process ends before that, the
