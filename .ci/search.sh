@@ -21,6 +21,8 @@ step_platforms-all() {
 # The tests have to find planted bugs, and have to pass correct services.
 step_mutants() {
 	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./gossip ./quorum ./ratelimit ./pubsub ./pbft/internal/core -run '^TestMutants$' -mutants
+	need_spin
+	with_more_memory go -C verify test -count=1 -timeout 1h ./model -run '^TestMutants$' -mutants
 	with_more_memory go test -count=1 -timeout 1h ./server/servertest -skip '^TestCorrectServicesPass$' -mutants
 	SIM_SEEDS=200 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestCorrectServicesPass$' -mutants
 }
@@ -64,6 +66,8 @@ step_long() {
 	go -C verify test -count=1 -timeout 2h ./scale -all
 	with_more_memory go -C verify test -count=1 -timeout 2h ./recovery -grid
 	with_more_memory go -C verify test -count=1 -timeout 1h ./partitions -all
+	need_spin
+	go -C verify test -count=1 -timeout 2h -parallel 2 ./model -run '^TestLongSearches$' -long # each may take 3 GB
 	need_promtool
 	SIM_SEEDS=20 go -C metrics/prometheus test -count=1 -timeout 1h -run 'SlowLeaderIsNamed|SlowFollower|OneStall' .
 	with_more_memory go test -count=1 -timeout 1h ./pbft/internal/core -exhaustive
