@@ -20,10 +20,10 @@ type randomRun struct {
 	cutOff map[string]bool // these nodes reach only each other
 }
 
-// run ends early if the run has reached a bound of the model.
+// run ends early if the run has reached a bound of the model, or if a Core has stopped.
 func (r *randomRun) run() {
 	for range eventsPerRun {
-		if r.atBound {
+		if r.atBound || r.failure != nil {
 			return
 		}
 		r.drawEvent(r.nodes[r.drawName()])

@@ -37,10 +37,14 @@ func TestRecordedRuns(t *testing.T) {
 	} {
 		t.Run(s.oldVoters+" to "+s.newVoters, func(t *testing.T) {
 			var runs [][]modelStep
+			var failure error
 			for seed := first; seed < first+count; seed++ {
-				runs = append(runs, recordRun(t, s, seed))
+				steps, err := recordRun(t, s, seed)
+				runs = append(runs, steps)
+				failure = cmp.Or(failure, err)
 			}
-			require.NoError(t, follow(t, s, first, runs))
+			require.NoError(t, follow(t, s, first, runs)) // comes first, because it shows why a Core has stopped
+			require.NoError(t, failure)
 			steps := countSteps(runs)
 			t.Logf("%d steps of %d runs: %d elections, %d commits, %d lost disks, %d registrations, %d ends of a change",
 				len(slices.Concat(runs...)), len(runs), steps[wins], steps[commits], steps[losesDisk], steps[registers], steps[finishesChange])
@@ -146,14 +150,18 @@ func (s shape) nodesOutside(voters string) (set int) {
 	return set
 }
 
-func recordRun(t *testing.T, s shape, seed uint64) []modelStep {
+// recordRun returns the steps of a run, and an error if a Core has stopped after them.
+func recordRun(t *testing.T, s shape, seed uint64) ([]modelStep, error) {
 	r := randomRun{
 		recorder: newRecorder(newGroup(t, s.nodes(), s.oldVoters), s),
 		random:   rand.New(rand.NewPCG(seed, 1)),
 		cutOff:   map[string]bool{},
 	}
 	r.run()
-	return r.modelSteps()
+	if r.failure != nil {
+		return r.modelSteps(), fmt.Errorf("seed %d: %w", seed, r.failure)
+	}
+	return r.modelSteps(), nil
 }
 
 var (

@@ -4,8 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/stretchr/testify/require"
-
 	"github.com/parley-go/parley/raft/core"
 )
 
@@ -54,6 +52,7 @@ type recorder struct {
 	founders map[election][]core.Disk // the first registries
 	appended map[uint64]int           // the number of entries, by term
 	atBound  bool                     // the model has no room for the next step
+	failure  error                    // of a Core that has stopped
 }
 
 func newRecorder(g *group, s shape) *recorder {
@@ -125,7 +124,10 @@ func (r *recorder) loseDisk(n *node) {
 func (r *recorder) observe(n *node, call func()) {
 	role, term, commit, log := n.Role(), n.Term(), n.CommitIndex(), n.log()
 	call()
-	require.NoError(r.t, n.Failure)
+	if n.Failure != nil {
+		r.failure = n.Failure
+		return
+	}
 	r.recordElection(n, role, term)
 	r.recordLog(n, log)
 	switch {
