@@ -1,6 +1,6 @@
-// Package limittest takes a queue to each of its limits, on each path of a message. Each test checks
-// that the limit holds, that Status shows it, and that the way out works while a producer keeps
-// appending. The tests run in real and in virtual time.
+// Package limittest takes a queue to its limits for the window, dead letters and retention, on the paths
+// that onEachPath lists. Each test checks that the limit holds, that Status shows it, and that the way out
+// works while a producer keeps appending. The tests run in real and in virtual time.
 //
 // The brokers of this library run these tests. They are not in pubsubtest, because the interface
 // Broker promises no such limits.
@@ -30,7 +30,11 @@ const MessageSize = 8000
 func TestWindow(t *testing.T, run Runner) {
 	onEachPath(t, run, func(q *queue) {
 		q.keys = 2 * window
-		letters := q.beginOutage(5 * window)
+		exempt := q.beginOutage(5 * window) // the messages that do not wait for room
+		if q.path.postponed {
+			exempt = q.leasePostponed()
+			q.append(window)
+		}
 		// Without further messages, those that were delayed are the only ones that wait.
 		q.waitFor("a full window", func(s pubsub.Status) bool {
 			return s.WindowFull && s.Leased+s.Retrying >= window
@@ -38,11 +42,11 @@ func TestWindow(t *testing.T, run Runner) {
 		q.startProducer()
 		q.waitForAppends()
 		s := q.status()
-		if most := max(window, letters); s.Leased+s.Retrying > most || !s.WindowFull {
+		if most := max(window, exempt); s.Leased+s.Retrying > most || !s.WindowFull {
 			q.Errorf("want a full window of at most %d messages, got %+v", most, s)
 		}
-		if letters > 0 {
-			q.waitFor("all redelivered letters to pass Window", func(s pubsub.Status) bool { return s.Leased == letters })
+		if exempt > 0 {
+			q.waitFor("all exempt messages to pass Window", func(s pubsub.Status) bool { return s.Leased == exempt })
 		}
 		q.repair()
 		q.drain()
@@ -80,8 +84,12 @@ func (q *queue) fillDeadLetters(limit int) {
 		q.redeliverAll()
 	}
 	q.waitForAppends()
-	if s := q.waitFor("DeadLettersFull", isFull); s.DeadLetters > limit+window {
-		q.Fatalf("the limit is %d and Window is %d, but the status is %+v", limit, window, s)
+	most := limit + window
+	if q.path.postponed {
+		most += postponedLetters
+	}
+	if s := q.waitFor("DeadLettersFull", isFull); s.DeadLetters > most {
+		q.Fatalf("the limit is %d, so want at most %d dead letters, got %+v", limit, most, s)
 	}
 }
 

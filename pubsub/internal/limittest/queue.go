@@ -18,8 +18,9 @@ const (
 	topic     = "orders"
 	groupName = "billing"
 
-	window        = 4
-	maxDeliveries = 2
+	window           = 4
+	maxDeliveries    = 2
+	postponedLetters = 2 * window // the first messages, which reject postpones once on the path Postpone
 
 	delay   = 300 * time.Millisecond
 	pause   = 20 * time.Millisecond // between two appends, two deliveries of a message, or two calls of Status
@@ -28,10 +29,11 @@ const (
 
 var errOutage = errors.New("the database is down")
 
-// A path is a way in which messages enter the window of a group.
+// A path is a way in which messages enter a topic, or the window of a group.
 type path struct {
-	name                                 string
-	keyed, delayed, retried, redelivered bool
+	name                                  string
+	unbatched, withIDs, keyed, delayed    bool // of the producer
+	retried, fair, postponed, redelivered bool // of the group
 }
 
 func onEachPath(t *testing.T, run Runner, test func(*queue)) {
@@ -41,12 +43,17 @@ func onEachPath(t *testing.T, run Runner, test func(*queue)) {
 		{name: "delays", delayed: true},
 		{name: "retries", retried: true},
 		{name: "redelivered", redelivered: true},
+		{name: "Append", unbatched: true},
+		{name: "ID", withIDs: true},
+		{name: "Fair", retried: true, fair: true},
+		{name: "Postpone", postponed: true},
 	} {
 		t.Run(p.name, func(t *testing.T) {
 			run(t, func(t *testing.T, broker Broker) {
 				q := &queue{T: t, broker: broker, path: p, keys: window - 1}
 				q.repaired = make(chan struct{})
 				q.handled = map[pubsub.Offset]bool{}
+				q.postponed = map[pubsub.Offset]bool{}
 				test(q)
 			})
 		})
@@ -65,9 +72,11 @@ type queue struct {
 	beforeStatus func() // optional, for waitFor
 
 	appended, refused atomic.Int64
+	stoppedPostponing atomic.Bool // see leasePostponed
 
-	mu      sync.Mutex
-	handled map[pubsub.Offset]bool
+	mu        sync.Mutex
+	handled   map[pubsub.Offset]bool
+	postponed map[pubsub.Offset]bool // by reject
 }
 
 func (q *queue) must(err error) {
@@ -90,20 +99,39 @@ func (q *queue) start(f func(context.Context)) (stop func()) {
 	return stop
 }
 
+// newRecord returns the message with a number. A refused message is sent again with the same number.
+func (q *queue) newRecord(number int) pubsub.Record {
+	record := pubsub.Record{Value: make([]byte, MessageSize)}
+	if q.path.keyed {
+		record.Key = strconv.Itoa(number % q.keys)
+	}
+	if q.path.delayed {
+		record.Headers = append(record.Headers, pubsub.DeliverAt(time.Now().Add(delay)))
+	}
+	if q.path.withIDs {
+		record.Headers = append(record.Headers, pubsub.ID(strconv.Itoa(number)))
+	}
+	return record
+}
+
 func (q *queue) tryAppend(count int) error {
+	ctx := context.WithoutCancel(q.Context())
 	records := make([]pubsub.Record, count)
 	for i := range records {
-		records[i].Value = make([]byte, MessageSize)
-		if q.path.keyed {
-			records[i].Key = strconv.Itoa((int(q.appended.Load()) + i) % q.keys)
-		}
-		if q.path.delayed {
-			records[i].Headers = []pubsub.Header{pubsub.DeliverAt(time.Now().Add(delay))}
-		}
+		records[i] = q.newRecord(int(q.appended.Load()) + i)
 	}
-	offsets, err := q.broker.AppendBatch(context.WithoutCancel(q.Context()), topic, records)
-	q.appended.Add(int64(len(offsets)))
-	return err
+	if !q.path.unbatched {
+		offsets, err := q.broker.AppendBatch(ctx, topic, records)
+		q.appended.Add(int64(len(offsets)))
+		return err
+	}
+	for _, record := range records {
+		if _, err := q.broker.Append(ctx, topic, record.Key, record.Value, record.Headers...); err != nil {
+			return err
+		}
+		q.appended.Add(1)
+	}
+	return nil
 }
 
 // append sends the first message alone, because a cluster can fail a batch while a new topic gets its leader.
@@ -119,7 +147,7 @@ func (q *queue) startProducer() {
 			if err := q.tryAppend(1); errors.Is(err, pubsub.ErrFull) {
 				q.refused.Add(1)
 			} else if err != nil {
-				q.Errorf("AppendBatch: %v", err)
+				q.Errorf("append: %v", err)
 				return
 			}
 			time.Sleep(pause)
@@ -131,7 +159,7 @@ func (q *queue) startProducer() {
 func (q *queue) startConsumer(deliveries int, fail pubsub.Handler) (stop func()) {
 	group := pubsub.Group{
 		Name: groupName, Concurrent: 10 * window, Window: window, Lease: time.Hour,
-		MaxDeliveries: deliveries, Backoff: retry.Constant(pause),
+		MaxDeliveries: deliveries, Backoff: retry.Constant(pause), Fair: q.path.fair,
 	}
 	handle := func(ctx context.Context, m pubsub.Message) error {
 		select {
@@ -162,17 +190,35 @@ func (q *queue) createGroup() {
 }
 
 // reject makes a dead letter of each message.
-func (q *queue) reject(context.Context, pubsub.Message) error {
-	if q.path.retried {
+func (q *queue) reject(_ context.Context, m pubsub.Message) error {
+	switch {
+	case q.path.retried:
 		return errOutage
+	case q.path.postponed && m.Offset <= postponedLetters && q.markPostponed(m.Offset):
+		return pubsub.Postpone(errOutage, delay)
 	}
 	return retry.Permanent(errOutage)
 }
 
+// markPostponed reports whether this is its first call for a message.
+func (q *queue) markPostponed(offset pubsub.Offset) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	isFirst := !q.postponed[offset]
+	q.postponed[offset] = true
+	return isFirst
+}
+
 // hold keeps each message unsettled until the repair.
 func (q *queue) hold(ctx context.Context, _ pubsub.Message) error {
-	if q.path.retried {
+	if q.path.fair {
+		time.Sleep(pause) // repeats yield to later messages only if they have used their share of the time
+	}
+	switch {
+	case q.path.retried:
 		return errOutage
+	case q.path.postponed && !q.stoppedPostponing.Load():
+		return pubsub.Postpone(errOutage, delay)
 	}
 	select {
 	case <-q.repaired:
@@ -193,6 +239,16 @@ func (q *queue) beginOutage(messages int) (letters int) {
 	q.startConsumer(math.MaxInt, q.hold)
 	q.waitFor("the consumer", func(s pubsub.Status) bool { return s.Consumers > 0 })
 	return letters
+}
+
+// leasePostponed waits until the group has begun all messages, because postponed ones do not count for
+// Window. It then lets the handlers keep them, so that they count again. It returns their number.
+func (q *queue) leasePostponed() int {
+	count := int(q.appended.Load())
+	q.waitFor("all postponed messages to pass Window", func(s pubsub.Status) bool { return s.Leased+s.Retrying == count })
+	q.stoppedPostponing.Store(true)
+	q.waitFor("all due messages to pass Window", func(s pubsub.Status) bool { return s.Leased == count })
+	return count
 }
 
 func (q *queue) makeDeadLetters(count int) {
