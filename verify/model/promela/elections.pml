@@ -25,14 +25,22 @@ inline campaign(d, b) {
 	ballot[b].node = (VOTE_NAMES_DISK -> 0 : NODE(d))
 }
 
-/* NextBatch has left out an entry that the candidate got from an earlier leader. */
+/* NextBatch has left out an entry that the candidate got from an earlier leader. This is a part of
+ * campaign, because the log of a candidate never changes. So after a vote of another disk, it does nothing. */
 #define MAY_HOLD_UNSAVED(b, earlier) (MAY_HAVE_UNSAVED(b) && TERM(earlier) < TERM(b) && \
 	ballot[b].phase == CANDIDATE && ballot[earlier].phase >= LEADER && \
 	ballot[b].log != 0 && ballot[b].log != ballot[earlier].log && SUBSET(ballot[b].log, ballot[earlier].log))
 inline holdUnsaved(b, earlier) {
 	entry = FIRST(ballot[earlier].log & ~ballot[b].log);
-	printf("candidate %d has entry <log %d %d> only in its memory\n", b, LOG_NAME(entry));
-	ballot[b].log = ballot[b].log | entry
+	for (i : 0 .. DISKS-1) {
+		entry = (HAS(disk[i].votes, b) && disk[i].runs != b -> 0 : entry)
+	}
+	if
+	:: entry != 0 ->
+		printf("candidate %d has entry <log %d %d> only in its memory\n", b, LOG_NAME(entry));
+		ballot[b].log = ballot[b].log | entry
+	:: else
+	fi
 }
 
 /* requestVotes: the log of the candidate says whom it asks. */
