@@ -47,6 +47,9 @@ type MemberHash struct {
 // never has two snapshots open, so Compare waits for running snapshots and for other comparisons.
 // Later snapshots and backups wait for Compare, or for ten election timeouts if its node stops or crashes.
 //
+// Run one comparison at a time, and do not call Compare for each request. The waiting calls keep asking the
+// members, so a call takes about five times as much processor time among 1,000 others as among 100.
+//
 // A member is not compared if it is silent for four election timeouts, has not applied the entry after
 // ten, runs a release before v0.8.0, or has Config.DisableSnapshots. The same holds if its Snapshot fails,
 // panics or stalls, and if no member writes any data.

@@ -90,7 +90,7 @@ func TestWaitingCallsShareOneSession(t *testing.T) {
 	})
 }
 
-// The first call needs a timeout: docs/known-faults.md#hanging-function-delays-a-recovery
+// The first call needs a timeout, as the comment of Config.CheckReady says.
 func TestHangingCheckEndsWithTheCallThatOpensTheSession(t *testing.T) {
 	withFarClient(t, func(t *testing.T, w *world, _ *Leases) {
 		l := w.of("c")

@@ -215,7 +215,7 @@ func TestOrderAcrossReconnects(t *testing.T) {
 }
 
 // The changed bit is in the body of a frame. In its length, it could block a connection without TLS:
-// docs/known-faults.md#blocked-plaintext-connection
+// see the comment of Config.Plaintext.
 func TestChangedBitEndsTheConnection(t *testing.T) {
 	withAndWithoutTLS(t, func(t *testing.T, c *cluster) {
 		a := c.join("a", tcp.Config{MinBackoff: time.Millisecond, MaxBackoff: time.Millisecond})
