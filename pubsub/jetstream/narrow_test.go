@@ -20,7 +20,7 @@ import (
 
 // Each message takes more than an eighth of Config.Timeout.
 // A batch fits into the whole Timeout. On a narrower link, the reader would fall behind:
-// docs/known-faults.md#jetstream-reader-falls-behind
+// see the comment of Config.Timeout.
 func TestReadGetsLargeMessagesOverANarrowLink(t *testing.T) {
 	for _, c := range []struct {
 		name                 string
@@ -54,7 +54,7 @@ func TestReadGetsLargeMessagesOverANarrowLink(t *testing.T) {
 
 // One of three replicas is frozen. It keeps its subscription, so a third of the direct requests get
 // no answer. A reader that waits for them for the whole Config.Timeout fails this test.
-// It never runs with nats-server 2.10: docs/known-faults.md#jetstream-reader-falls-behind
+// It never runs with nats-server 2.10: docs/jetstream.md#operating
 func TestGuardFollowPassesAFrozenReplicaQuickly(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, s *server.Server) {
 		const messages = 200
