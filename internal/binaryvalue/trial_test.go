@@ -120,7 +120,7 @@ func TestSaveSucceedsWhateverTheStateOfADeclaredDecoder(t *testing.T) {
 		{"embedded interface", savesWith(0, registeredCodec{cart})},
 		{"omitted field that is not set", savesWith(0, registeredName{event{Time: someDay}})},
 
-		// See "Save calls a decoder" in docs/known-faults.md. Only the decoder can tell these from a loss.
+		// See "Embedded type saves a part of a value" in docs/known-faults.md. Only the decoder can tell these from a loss.
 		{"omitted field", savesWith(1, registeredYear{event{someDay, "2026"}})},
 		{"bypassed MarshalBinary", savesWith(2, registeredMail{mailDate{someDay}})},
 	} {

@@ -71,7 +71,7 @@ func (r *run) startServers() (servers []*server.Server) {
 }
 
 // checkReadyServes lets a request fail only if the probe fails just before or after it.
-// It accepts a node that serves although its probe fails: docs/known-faults.md#two-leaders-apart
+// It accepts a node that serves although its probe fails: docs/known-faults.md#slow-leader
 func (r *run) checkReadyServes(place int, s *server.Server) {
 	wasReady := passesProbe(s)
 	if err := r.serve(s); err != nil && wasReady && passesProbe(s) {

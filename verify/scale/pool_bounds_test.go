@@ -5,7 +5,7 @@ package scale
 //
 // With long calls, the successes of older calls delay the ejection of a backend that has begun to fail.
 // Its quick failures leave no calls in flight, so the policy prefers it meanwhile.
-// See docs/known-faults.md#lb-ejects-a-working-backend.
+// See docs/known-faults.md#quick-failures-shut-out-a-working-service.
 
 // poolLimit returns why the default policy may be clearly worse than round robin in a cell, or "".
 func poolLimit(c cell) string {
