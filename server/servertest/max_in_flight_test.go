@@ -19,8 +19,8 @@ import (
 
 const (
 	fillerPrefix = "filler "
-	burstSize    = 2 * raft.MaxOutstanding
-	burstEvery   = 20 // writes
+	burstSize    = 3 * raft.MaxOutstanding // so that two sessions are in flight together, also if both must open first
+	burstEvery   = 20                      // writes
 )
 
 // A burstService sends a burst of fillers ahead of some writes, because the load of the test never fills a
@@ -48,6 +48,9 @@ func (f fillerFilter) Apply(commands []raft.Command) error {
 		} else {
 			keys = append(keys, c)
 		}
+	}
+	if len(keys) < len(commands) {
+		time.Sleep(time.Microsecond) // otherwise a call on the leader returns at the instant of its Apply
 	}
 	return f.keySet.Apply(keys)
 }
