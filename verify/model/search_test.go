@@ -142,7 +142,7 @@ func (r searchResult) String() string {
 	case r.verdict != holds:
 		return fmt.Sprintf("%s fails (%s):\n%s", r.verdict, size, r.counterexample)
 	case r.registeredLastDisk:
-		return fmt.Sprintf("holds (%s), and the last new disk gets registered", size)
+		return fmt.Sprintf("holds (%s), and has reached a state in which the last new disk is registered", size)
 	}
 	return fmt.Sprintf("holds (%s)", size)
 }

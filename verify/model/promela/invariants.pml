@@ -6,7 +6,7 @@ inline printState() {
 	for (j : 1 .. LEADERS) {
 		if
 		:: ballot[j].phase >= LEADER ->
-			printf("in the end, leader %d of term %d has the log [<log %d %d>], and has committed [<log %d %d>]\n",
+			printf("in the end, leader %d of term %d has the log [<log %d %d>], and has itself committed [<log %d %d>]\n",
 				j, TERM(j), LOG_NAME(ballot[j].log), LOG_NAME(ballot[j].commit))
 		:: else
 		fi
