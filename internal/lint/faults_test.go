@@ -2,7 +2,6 @@ package lint
 
 import (
 	"os"
-	"slices"
 	"strings"
 	"testing"
 
@@ -75,26 +74,33 @@ func TestKnownFaultsAreInTheColumnOfTheirEffect(t *testing.T) {
 // them. It returns "" if the package has no row.
 func summaryOf(pkg string, rows []faultRow) string {
 	var ownEffect string
-	var effects, exceptions []string
-	if i := slices.IndexFunc(rows, func(r faultRow) bool { return r.name == pkg }); i >= 0 {
-		ownEffect = rows[i].worstEffect()
-	}
+	parts := map[string][]string{} // by their worst effect
 	for _, row := range rows {
-		isPart := strings.HasPrefix(row.name, pkg+".") || strings.HasPrefix(row.name, pkg+"/")
-		if isPart && row.worstEffect() != ownEffect {
-			effects = append(effects, row.worstEffect())
-			exceptions = append(exceptions, "`"+strings.TrimPrefix(row.name, pkg+".")+"`: "+row.worstEffect())
+		effect := row.worstEffect()
+		if row.name == pkg {
+			ownEffect = effect
+		} else if strings.HasPrefix(row.name, pkg+".") || strings.HasPrefix(row.name, pkg+"/") {
+			parts[effect] = append(parts[effect], "`"+row.name+"`")
 		}
 	}
-	switch {
-	case len(exceptions) == 0:
+	delete(parts, ownEffect)
+	if len(parts) == 0 {
 		return ownEffect
-	case ownEffect != "":
-		exceptions = append(exceptions, "otherwise "+ownEffect)
-	case len(slices.Compact(effects)) == 1:
-		return effects[0]
 	}
-	return strings.Join(exceptions, "; ")
+	var clauses []string
+	for _, effect := range []string{lostData, failedCalls, noneKnown} {
+		if len(parts[effect]) == 0 {
+			continue
+		}
+		if ownEffect == "" && len(parts) == 1 {
+			return effect
+		}
+		clauses = append(clauses, strings.Join(parts[effect], ", ")+": "+effect)
+	}
+	if ownEffect != "" {
+		clauses = append(clauses, "otherwise "+ownEffect)
+	}
+	return strings.Join(clauses, "; ")
 }
 
 func faultRows(t *testing.T) (rows []faultRow) {
