@@ -302,6 +302,17 @@ func (p *production) replaceDiskOfLargeState() {
 	p.replaceDisk(name)
 	p.awaitReady(name)
 	pad(0)
+	p.awaitLinksTo(name)
+}
+
+// awaitLinksTo waits for an answer from each peer. A slow link may still be sending a piece that the
+// node no longer needs, and would then be a second fault during the next event.
+func (p *production) awaitLinksTo(name string) {
+	n := p.nodes[name]
+	for _, peer := range n.peers {
+		_, err := n.call(p.within(time.Minute), peer, fetch{kind: fetchVote}, time.Minute)
+		p.ErrorIs(err, errNoCheckpoint)
+	}
 }
 
 func (p *production) isolateMember() {
