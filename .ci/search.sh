@@ -67,7 +67,7 @@ step_long() {
 	with_more_memory go -C verify test -count=1 -timeout 2h ./recovery -grid
 	with_more_memory go -C verify test -count=1 -timeout 1h ./partitions -all
 	need_spin
-	go -C verify test -count=1 -timeout 2h -parallel 2 ./model -run '^TestLongSearches$' -long # each may take 3 GB
+	go -C verify test -count=1 -timeout 2h -parallel 2 ./model -run '^TestLongSearches$' -long # each may take 6 GB
 	need_promtool
 	SIM_SEEDS=20 go -C metrics/prometheus test -count=1 -timeout 1h -run 'SlowLeaderIsNamed|SlowFollower|OneStall' .
 	with_more_memory go test -count=1 -timeout 1h ./pbft/internal/core -exhaustive

@@ -123,9 +123,9 @@ var (
 )
 
 type searchOptions struct {
-	storeHashes  bool // in the place of states, which needs a tenth of the memory
+	storeHashes  bool // in the place of states, which needs a sixth of the memory
 	maxDepth     int  // the default is 10,000 steps of Spin
-	maxMegabytes int  // the default is 3,000
+	maxMegabytes int  // the default is 6,000
 }
 
 type searchResult struct {
@@ -202,7 +202,7 @@ func (m model) compileSearch(options searchOptions) error {
 		return fmt.Errorf("spin: %s", output)
 	}
 	// The model has only invariants, and all its steps use global variables, so no order can be skipped.
-	args := []string{"-w", "-o", "pan", "pan.c", "-DSAFETY", "-DNOFAIR", "-DNOREDUCE", fmt.Sprint("-DMEMLIM=", cmp.Or(options.maxMegabytes, 3000))}
+	args := []string{"-w", "-o", "pan", "pan.c", "-DSAFETY", "-DNOFAIR", "-DNOREDUCE", fmt.Sprint("-DMEMLIM=", cmp.Or(options.maxMegabytes, 6000))}
 	if options.storeHashes {
 		args = append(args, "-O2", "-DHC4")
 		if err := m.useWideHash(); err != nil {
