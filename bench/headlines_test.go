@@ -42,7 +42,7 @@ func TestTheFrontPageRepeatsTheHeadlines(t *testing.T) {
 	front, err := os.ReadFile("../README.md")
 	require.NoError(t, err)
 	table := strings.ReplaceAll(headlineTable(sections), "](", "](bench/")
-	for _, section := range []string{"transport", "kv", "quorum", "raft", "pubsub"} {
+	for _, section := range []string{"transport", "kv", "quorum", "raft", "pubsub", "network"} {
 		row := regexp.MustCompile(`(?m)^.*/` + section + `\.md\).*$`).FindString(table)
 		require.NotEmpty(t, row, section)
 		require.Contains(t, string(front), row, "copy this row into the README of the library")
