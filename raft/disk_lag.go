@@ -10,6 +10,8 @@ type diskLag struct {
 	observed time.Duration
 	commit   uint64
 	isBehind bool
+
+	sawOverload bool // the node has refused a command since that entry; see isOverloaded
 }
 
 func (l *diskLag) observe(now time.Duration, saved, commit uint64) {
@@ -18,6 +20,7 @@ func (l *diskLag) observe(now time.Duration, saved, commit uint64) {
 	l.isBehind = saved < commit
 	if commit > l.commit && !l.isBehind {
 		l.total = 0
+		l.sawOverload = false
 	}
 	l.commit = commit
 }
