@@ -101,7 +101,8 @@ type load struct {
 	histories [4][]porcupine.Operation
 }
 
-func startLoad(t *testing.T, dir string, limit time.Duration) *load {
+// startLoad starts the clients, each of which pauses before every operation.
+func startLoad(t *testing.T, dir string, limit, pause time.Duration) *load {
 	transport, err := listen(dir, "client")
 	require.NoError(t, err)
 	t.Cleanup(func() { transport.Close() })
@@ -116,6 +117,7 @@ func startLoad(t *testing.T, dir string, limit time.Duration) *load {
 		t.Cleanup(func() { client.Close() })
 		l.callers.Go(func() error {
 			for i := 0; !l.stopped.Load(); i++ {
+				time.Sleep(pause)
 				input, called := "", time.Since(start)
 				if i%3 > 0 {
 					input = fmt.Sprint(id, "-", i)
@@ -163,7 +165,7 @@ func (l *load) check() {
 func TestHistoryIsLinearizableWithLiarsKillsAndLostDisks(t *testing.T) {
 	p := newProcesses(t)
 	p.start("", members...)
-	l := startLoad(t, p.dir, time.Duration(*rounds)*time.Minute)
+	l := startLoad(t, p.dir, time.Duration(*rounds)*time.Minute, 0)
 	for round := range *rounds {
 		victim := members[round%len(members)]
 		p.kill(victim)
