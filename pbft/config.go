@@ -40,8 +40,8 @@ type Config struct {
 	// bytes of batches, the members write a snapshot and shorten their logs. They must be the
 	// same on all members. A node keeps the batches of about two such periods in memory.
 	// The group stands still if a period is shorter than the time to write a snapshot. A node that
-	// is behind may never catch up if a period is shorter than Restore and the replay after it.
-	// Defaults 4096 and 64 MiB.
+	// is behind may never catch up if a period is shorter than Restore and the replay after it, or than
+	// a quarter of Timeout. Defaults 4096 and 64 MiB.
 	//
 	// To change them, restart the members one by one. Until two periods after the last restart,
 	// Status may report that the snapshot differs, or that too few members have signed it.
