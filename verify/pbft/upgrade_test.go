@@ -55,9 +55,9 @@ func TestRollingUpgrade(t *testing.T) {
 		p.programs[name] = *releasedPBFT
 	}
 	p.start("", members...)
-	// Four clients with this pause need more than a quarter of Timeout for a checkpoint period.
+	// Four clients with this pause need half of Timeout for a checkpoint period.
 	// See docs/known-faults.md#short-period-keeps-a-pbft-node-behind.
-	l := startLoad(t, p.dir, 3*time.Minute, 25*time.Millisecond)
+	l := startLoad(t, p.dir, 3*time.Minute, 40*time.Millisecond)
 	p.awaitCheckpoints(l)
 	restart := func(name, program string) {
 		p.kill(name)
