@@ -5,10 +5,10 @@
 // the checkout, and the command in the folder compare reports where the checkout is worse.
 //
 //	.ci/run behaviour                  all situations, against the last release
-//	.ci/run behaviour 4d618e6          against another commit, from v0.3.0 on
+//	.ci/run behaviour main             against a later commit
 //	ONLY='^lb/' .ci/run behaviour      the families that match
 //	BEHAVIOUR_SEED=582 BEHAVIOUR_SEEDS=1 ONLY='^lb/http$' .ci/run behaviour
-//	NEW=8e4f8b9 .ci/run behaviour 4d618e6
+//	NEW=main .ci/run behaviour main~5
 //
 // NEW names a commit that takes the place of the checkout. No trades are accepted then. ALL=1
 // prints every situation that is worse, instead of three for each measure.
@@ -29,26 +29,24 @@
 //	ending in _pct                                       10% and 3 points
 //	all others                                           20% and 3
 //
-// The code must compile against each release from 4d618e6 on. The build tag at_COMMIT, such as
-// at_4d618e6, is set for the tree of that commit.
+// The code must compile against the last release and the checkout. Put what differs between them into
+// files with the build tag at_COMMIT, such as at_474f0b2, which is set for the tree of that commit.
 //
 // # Accepted trades
 //
-// A loss is accepted only if the maintainers have agreed to it, or if two releases contradict each
-// other. The files in the folder trades list the losses that were accepted since the last release,
-// with an empty line between two of them:
+// A loss is accepted only if the maintainers have agreed to it. The files in the folder trades list
+// the losses that were accepted since the last release, with an empty line between two of them:
 //
 //	# Ejecting every backend that refuses connections has a price.
 //	trade: Quick rolling restarts
-//	against: c58def4
+//	against: 474f0b2
 //	family: lb/http
 //	measures: peak_load_pct failed
 //	situations: rolling restart.*RoundRobin
 //	gain: backends that stay down get hardly any calls
 //
-// The field trade is a name, which several entries can share. The field against lists the releases
-// that do better, and situations is a regular expression for the description. The trade hides only
+// The field trade is a name, which several entries can share. The field against names the release
+// that does better, and situations is a regular expression for the description. The trade hides only
 // those measures in those situations. A cost that a user can notice also gets a line in the
 // changelog, or on the page of its subject if hardly any user meets it.
-// A comparison with an older release reports the costs that later releases accepted.
 package behaviour

@@ -1,5 +1,3 @@
-//go:build !at_4d618e6
-
 package behaviour
 
 import (

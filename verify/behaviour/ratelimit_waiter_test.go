@@ -1,5 +1,3 @@
-//go:build !at_4d618e6 && !at_8e4f8b9 && !at_c58def4 && !at_32999bc && !at_37953a1 && !at_44fffac && !at_83bee2e && !at_bb2b764
-
 package behaviour
 
 import (

@@ -96,7 +96,7 @@ func (b *callBurst) call(from, to transport.Transport) {
 	}
 }
 
-// TestTCPBursts runs on real sockets with the default limits, so that release 3 can run it, too.
+// TestTCPBursts runs on real sockets with the default limits.
 // It only counts. The handlers return when no further one has started for a while, so a busy
 // machine does not spread the burst.
 func TestTCPBursts(t *testing.T) {

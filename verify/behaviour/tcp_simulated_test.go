@@ -1,9 +1,6 @@
-//go:build !at_4d618e6
-
 package behaviour
 
-// This file runs transport/tcp on the sockets of the simulator. Release 3 opens its own sockets,
-// so it cannot take part.
+// This file runs transport/tcp on the sockets of the simulator.
 
 import (
 	"context"
