@@ -45,7 +45,7 @@ func (r request) send(ctx context.Context, do func(*http.Request) (*http.Respons
 }
 
 func overHTTP(client *http.Client) caller {
-	return func(r request) error { return r.send(context.Background(), client.Do, "service") }
+	return func(r request) error { return r.send(context.Background(), client.Do, "hello.internal") }
 }
 
 // A tally counts the calls that began in one phase. It is complete after load.finish.
