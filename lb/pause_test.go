@@ -39,10 +39,9 @@ func (c guardedClient) run(t *testing.T, seed uint64) []float64 {
 		}
 		b := newBalancer(t, lb.Config{
 			Seed: seed, Zone: "here",
-			Ejection: lb.EjectionConfig{Consecutive: 100, For: 50 * time.Millisecond, MaxFor: time.Second},
 		}, bs...)
 		breakers, err := breaker.NewKeyed[string](breaker.KeyedConfig{
-			Breaker: breaker.Config{Consecutive: 20, OpenFor: 50 * time.Millisecond, MaxOpenFor: time.Second, Seed: seed},
+			Breaker: breaker.Config{Seed: seed},
 		})
 		require.NoError(t, err)
 

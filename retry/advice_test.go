@@ -24,7 +24,7 @@ func TestErrorSaysHowToCorrectThePolicy(t *testing.T) {
 		require.NoError(t, p.Check())
 		return func(ctx context.Context) error { return retry.RunHedged(ctx, p, fail) }
 	}
-	empty := newBudget(t, retry.BudgetConfig{DisableMinimum: true})
+	empty := newEmptyBudget(t, retry.BudgetConfig{})
 	for name, c := range map[string]struct {
 		call   func(context.Context) error
 		cause  error

@@ -192,7 +192,7 @@ func TestHedgeReturnsWhenTheContextEnds(t *testing.T) {
 
 func TestHedgesUseTheBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBudget(t, retry.BudgetConfig{DisableMinimum: true})
+		b := newEmptyBudget(t, retry.BudgetConfig{})
 		slow := reply{takes: time.Second, value: "slow"}
 		for range 9 {
 			value, err := retry.Hedge(t.Context(), retry.HedgePolicy{Budget: b}, serve(slow).call)
@@ -208,7 +208,7 @@ func TestHedgesUseTheBudget(t *testing.T) {
 		require.ErrorIs(t, err, retry.ErrBudget)
 		require.ErrorIs(t, err, errDown)
 		require.InDelta(t, 0, b.Stats().Balance, 1e-6)
-		require.Equal(t, uint64(1), b.Stats().Allowed)
+		require.Equal(t, uint64(10+1), b.Stats().Allowed)
 	})
 }
 

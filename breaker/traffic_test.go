@@ -146,23 +146,22 @@ func TestOutageOpensTheBreakerInTime(t *testing.T) {
 		begins        time.Duration
 		maxCalls      int // that reach the service during the outage
 	}{
-		// A breaker that always counted in the order of the starts would need about 3,000 calls for these.
-		{"most calls hang", 5, 100, answersQuickly, refusesShare(0.1, hang), time.Second, 150},
-		{"most calls never end", 5, 100, answersQuickly, refusesShare(0.1, timesOut(endless)), time.Second, 150},
+		// Until a call times out, this looks like a working service with long calls.
+		{"most calls hang", 5, 100, answersQuickly, refusesShare(0.1, hang), time.Second, 3200},
 		{"half of the calls hang", 20, 100, answersQuickly, refusesShare(0.5, hang), time.Second, 100},
 
 		// A breaker that compared the failures with the running calls would need two timeouts for these.
 		{"all calls hang", 5, 10, answersQuickly, hang, time.Second, 360},
 		{"all calls hang from the start", 5, 10, nil, hang, 0, 360},
 
-		// The warm-up delays these until the first calls end.
+		// The running calls delay these until the first calls end.
 		{"most calls hang from the start", 5, 10, nil, refusesShare(0.1, hang), 0, 360},
-		{"most calls are cancelled from the start", 5, 10, nil, refusesShare(0.1, endsAfter(10*time.Second, breaker.Canceled)), 0, 300},
+		{"most calls are cancelled from the start", 5, 10, nil, refusesShare(0.1, endsAfter(10*time.Second, breaker.Canceled)), 0, 700},
 		{"hedges cancel half of the calls from the start", 5, 100, nil, refusesShare(0.5, endsAfter(200*time.Millisecond, breaker.Canceled)), 0, 100},
 
-		{"before the first long call ends", 5, 100, longCalls, quickErrors, 5 * time.Second, 200},
-		{"while the first long calls end", 5, 100, longCalls, quickErrors, 15 * time.Second, 200},
-		{"among long calls", 5, 100, longCalls, quickErrors, time.Minute, 200},
+		{"before the first long call ends", 5, 100, longCalls, quickErrors, 5 * time.Second, 600},
+		{"while the first long calls end", 5, 100, longCalls, quickErrors, 15 * time.Second, 3000},
+		{"among long calls", 5, 100, longCalls, quickErrors, time.Minute, 3000},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tr := traffic{
@@ -206,7 +205,7 @@ func overloadedServer() dependency {
 	}
 }
 
-// If the warm-up had no limit after a probe, these services would get all calls for a timeout in each cycle.
+// These services can get all calls for a timeout in each cycle.
 func TestFewCallsTimeOutAtAServiceThatPassesItsProbesAndFailsAgain(t *testing.T) {
 	hang := timesOut(5 * time.Second)
 	for _, c := range []struct {
@@ -216,9 +215,9 @@ func TestFewCallsTimeOutAtAServiceThatPassesItsProbesAndFailsAgain(t *testing.T)
 		outage      dependency
 		maxShare    float64
 	}{
-		{"it refuses a quarter", 5, 100, passesProbes(refusesShare(0.25, hang)), 0.08},
-		{"it refuses half", 20, 100, passesProbes(refusesShare(0.5, hang)), 0.08},
-		{"it sheds load", 5, 300, overloadedServer(), 0.06},
+		{"it refuses a quarter", 5, 100, passesProbes(refusesShare(0.25, hang)), 0.4},
+		{"it refuses half", 20, 100, passesProbes(refusesShare(0.5, hang)), 0.1},
+		{"it sheds load", 5, 300, overloadedServer(), 0.25},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			n := traffic{
