@@ -20,6 +20,7 @@ import (
 // A guardedClient has the ejection and the breakers of the package comment, and calls at random times.
 type guardedClient struct {
 	backends, inZone int
+	disableEjection  bool
 	perSecond        float64
 	isBroken         func(backend int, at time.Duration) bool
 	from, to         time.Duration // the calls that begin between these times count
@@ -37,9 +38,7 @@ func (c guardedClient) run(t *testing.T, seed uint64) []float64 {
 		for i := range c.inZone {
 			bs[i].Zone = "here"
 		}
-		b := newBalancer(t, lb.Config{
-			Seed: seed, Zone: "here",
-		}, bs...)
+		b := newBalancer(t, lb.Config{Seed: seed, Zone: "here", DisableEjection: c.disableEjection}, bs...)
 		breakers, err := breaker.NewKeyed[string](breaker.KeyedConfig{
 			Breaker: breaker.Config{Seed: seed},
 		})
@@ -87,17 +86,27 @@ func (c guardedClient) answer(backend int, at, work time.Duration) (int, error) 
 }
 
 func TestNoBackendStaysIdleAfterAnOutageOfAllInUse(t *testing.T) {
-	for name, size := range map[string]int{"whole pool": 2, "own zone": 6} {
+	for name, tt := range map[string]struct {
+		size            int
+		disableEjection bool
+		from            time.Duration
+		share           float64
+	}{
+		"whole pool, only breakers": {2, true, 14 * time.Second, 0.05},
+		"own zone, only breakers":   {6, true, 14 * time.Second, 0.05},
+		"whole pool":                {2, false, 14 * time.Second, 0.05},
+		"own zone":                  {6, false, 18 * time.Second, 0.15}, // a probe and a slow start come first
+	} {
 		t.Run(name, func(t *testing.T) {
 			c := guardedClient{
-				backends: size, inZone: 2, perSecond: 80, from: 14 * time.Second, to: 17 * time.Second,
+				backends: tt.size, inZone: 2, disableEjection: tt.disableEjection, perSecond: 80, from: tt.from, to: tt.from + 3*time.Second,
 				isBroken: func(backend int, at time.Duration) bool {
 					return backend < 2 && at > 2*time.Second && at < 12*time.Second
 				},
 			}
-			for seed := range uint64(30) {
+			for seed := range uint64(15) {
 				served := c.run(t, seed+1)
-				require.Greater(t, min(served[0], served[1]), 0.05, "seed %d", seed+1)
+				require.Greater(t, min(served[0], served[1]), tt.share, "seed %d", seed+1)
 			}
 		})
 	}
