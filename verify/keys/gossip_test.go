@@ -51,6 +51,7 @@ func TestReplicatedValues(t *testing.T) {
 				r.reuse()
 			}
 		}),
+		"Update,element": withCarts(func(r *run, s carts) { check(s.Update(r.ctx, "cart1", add(r.Text("item1")))) }),
 		"Update,another call waits for its turn": withCarts(func(r *run, s carts) {
 			check(s.Update(r.ctx, r.Text("cart1"), func(c cart) {
 				c.Add("tea")
