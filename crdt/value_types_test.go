@@ -57,6 +57,28 @@ func TestValueComesBackEqualOrIsRefusedInEachContainer(t *testing.T) {
 	}
 }
 
+// A yearly inherits its encoder, and derives its year at a load.
+type yearly struct {
+	time.Time
+	Year int
+}
+
+func (y *yearly) UnmarshalBinary(data []byte) error {
+	err := y.Time.UnmarshalBinary(data)
+	y.Year = y.Time.Year()
+	return err
+}
+
+func TestStoredElementWithAnInheritedEncoderLoads(t *testing.T) {
+	date := time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)
+	stored := encode(t, new(crdt.GSet[time.Time]).Add(date)) // what v0.2.0 has written for a yearly
+	var loaded crdt.GSet[yearly]
+	require.NoError(t, loaded.UnmarshalBinary(stored))
+	require.True(t, loaded.Contains(yearly{date, 2026}))
+	_, err := loaded.MarshalBinary()
+	require.ErrorIs(t, err, crdt.ErrUnsupported)
+}
+
 func TestMapOfAnyIsMergedAndPrinted(t *testing.T) {
 	a, b := crdt.NewLWWMap[string, any]("same"), crdt.NewLWWMap[string, any]("same")
 	fromA, fromB := a.Set(1, "theme", "dark"), b.Set(1, "theme", "light")

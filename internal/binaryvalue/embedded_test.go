@@ -4,12 +4,13 @@ package binaryvalue_test
 // depth of the field, and what the decoder does with it.
 
 import (
-	"net/netip"
 	"net/url"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/internal/binaryvalue"
 )
 
 // An encodedID has only an encoder.
@@ -71,69 +72,6 @@ func TestLostFieldIsRefused(t *testing.T) {
 	t.Run("replaced by a default, beside a pointer", isRefused(bookmark{link{&url.URL{Path: "/cart"}}, "Cart"}))
 }
 
-type period struct {
-	time.Time
-	End time.Time
-}
-
-// A shift derives a field at each depth, in the zone of its start.
-type shift struct {
-	period
-	Next time.Time
-}
-
-func (s *shift) UnmarshalBinary(data []byte) error {
-	err := s.Time.UnmarshalBinary(data)
-	s.End = s.Add(time.Hour)
-	s.Next = s.Add(24 * time.Hour)
-	return err
-}
-
-type rule struct {
-	netip.Prefix
-	Match func(netip.Addr) bool
-}
-
-// An allowRule derives a field that never equals itself.
-type allowRule struct{ rule }
-
-func (a *allowRule) UnmarshalBinary(data []byte) error {
-	err := a.Prefix.UnmarshalBinary(data)
-	a.Match = a.Contains
-	return err
-}
-
-// A siteBookmark derives the fields at both depths from its URL.
-type siteBookmark struct {
-	bookmark
-	Site string
-}
-
-func (b *siteBookmark) UnmarshalBinary(data []byte) error {
-	if err := b.bookmark.UnmarshalBinary(data); err != nil {
-		return err
-	}
-	b.Title = b.Path
-	b.Site = b.Host
-	return nil
-}
-
-func TestDerivedFieldIsNotRefused(t *testing.T) {
-	cart := link{&url.URL{Scheme: "https", Host: "shop.test", Path: "/cart"}}
-	t.Run("beside a pointer", comesBack(siteBookmark{bookmark{cart, "/cart"}, "shop.test"}))
-	t.Run("equal times", func(t *testing.T) {
-		start := someDay.In(time.FixedZone("CET", 3600))
-		saved := shift{period{start, start.Add(time.Hour)}, start.Add(24 * time.Hour)}
-		loaded := reloaded(t, saved)
-		require.True(t, loaded.End.Equal(saved.End))
-		require.True(t, loaded.Next.Equal(saved.Next))
-	})
-	t.Run("a function, saved again", func(t *testing.T) {
-		loaded := reloaded(t, allowRule{rule{Prefix: netip.MustParsePrefix("10.0.0.0/8")}})
-		require.True(t, reloaded(t, loaded).Match(netip.MustParseAddr("10.1.2.3")))
-	})
-}
-
 // A numberedLink declares its encoder, but inherits the decoder of a pointer.
 type numberedLink struct{ link }
 
@@ -144,41 +82,59 @@ func TestDecoderOfANilPointerIsRefusedAtEachDepth(t *testing.T) {
 	t.Run("three", isRefused(struct{ numberedLink }{numberedLink{link{&url.URL{}}}}))
 }
 
-func TestTrialLoadMayTurnAnEmptyFieldIntoNil(t *testing.T) {
-	type tagged struct {
+func TestUnexportedFieldBesideAnEmbeddedTypeIsSavedOrRefused(t *testing.T) {
+	type note struct {
 		time.Time
-		Tags   []string
-		Labels map[string]string
+		text string
 	}
-	type post struct{ tagged }
-	empty := post{tagged{someDay, []string{}, map[string]string{}}}
-	require.Equal(t, post{tagged{Time: someDay}}, reloaded(t, empty))
-	requireRefused(t, post{tagged{Time: someDay, Tags: []string{"new"}}}, "Tags")
+	requireRefused(t, note{someDay, "Sunday"}, "without the field text")
+	t.Run("not set", comesBack(note{Time: someDay}))
 }
 
-// A countedPage embeds the page before it, and counts the calls of its encoder.
-type countedPage struct {
-	*url.URL
-	History
-	calls *int
+// A chapter declares both methods, and counts the calls of its decoder.
+type chapter struct {
+	time.Time
+	title string
 }
 
-type History struct{ Previous *countedPage }
+var decodedChapters int
 
-func (p *countedPage) AppendBinary(b []byte) ([]byte, error) {
-	*p.calls++
-	return append(b, "/cart"...), nil
+func (c chapter) AppendBinary(b []byte) ([]byte, error) { return append(b, c.title...), nil }
+
+func (c *chapter) UnmarshalBinary(data []byte) error {
+	decodedChapters++
+	c.title = string(data)
+	return nil
 }
 
-func (*countedPage) UnmarshalBinary([]byte) error { return nil }
-
-func TestCheckEncodesEachLinkOfAChainOnce(t *testing.T) {
-	const length = 10
-	var last *countedPage
-	calls := 0
-	for range length {
-		last = &countedPage{&url.URL{}, History{last}, &calls}
+// A decoder can need a lock that the saver holds, or a table that the program fills later.
+func TestSaveCallsNoDecoderOfAStruct(t *testing.T) {
+	type book struct {
+		chapter
+		Pages int
 	}
-	mustEncode(t, last)
-	require.Equal(t, length, calls)
+	before := decodedChapters
+	mustEncode(t, chapter{title: "one"})
+	mustEncode(t, book{chapter: chapter{title: "one"}})
+	requireRefused(t, book{chapter{title: "one"}, 9}, "without the field Pages")
+	require.Equal(t, before, decodedChapters)
+}
+
+func TestMethodsOfTwoEmbeddedTypesAreRefused(t *testing.T) {
+	type both struct {
+		encodedID
+		decodedID
+	}
+	requireRefused(t, both{encodedID: "u1"}, "embeds several types")
+}
+
+func TestStoredValueOfARefusedTypeLoads(t *testing.T) {
+	year, err := binaryvalue.Decode[yearly](mustEncode(t, someDay))
+	require.NoError(t, err)
+	require.Equal(t, yearly{event{someDay, "2026"}}, year)
+
+	cart := &url.URL{Path: "/cart"}
+	loaded, err := binaryvalue.Decode[ownLink](mustEncode(t, cart))
+	require.NoError(t, err)
+	require.Equal(t, ownLink{link{cart}}, loaded)
 }
