@@ -29,7 +29,7 @@ type waitingWork struct {
 type runningWork struct{ start, end int64 }
 
 func newHealthyService(t *testing.T, seed uint64) *healthyService {
-	guard, err := NewAdaptive(AdaptiveConfig{})
+	guard, err := NewAdaptive(AdaptiveConfig{Min: 1})
 	require.NoError(t, err)
 	return &healthyService{guard: guard, random: rand.New(rand.NewPCG(seed, 1))}
 }

@@ -1,6 +1,7 @@
 package breaker_test
 
 import (
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -89,4 +90,28 @@ func TestDefaultsServeAWorkingService(t *testing.T) {
 			require.Zero(t, tr.run(t, 1).rejected)
 		})
 	}
+}
+
+func TestAdaptiveDemandsMin(t *testing.T) {
+	_, err := breaker.NewAdaptive(breaker.AdaptiveConfig{})
+	require.ErrorIs(t, err, breaker.ErrInvalid)
+	require.ErrorContains(t, err, "AdaptiveConfig.Min is 0")
+	require.ErrorContains(t, err, "twice the usual number of concurrent calls")
+}
+
+// About 100 calls are in flight. A fifth take 10 s, and the others 20 ms.
+func TestAdaptiveWithTheAdvisedMinServesFastAndSlowCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, r := newAdaptive(t, breaker.AdaptiveConfig{Min: 200, DisableWaiting: true}), rand.New(rand.NewPCG(1, 1))
+		for range 5 * 60 * 50 {
+			p, err := a.Acquire(t.Context())
+			require.NoError(t, err)
+			takes := 10*time.Millisecond + time.Duration(r.Int64N(int64(20*time.Millisecond)))
+			if r.IntN(5) == 0 {
+				takes *= 500
+			}
+			time.AfterFunc(takes, func() { p.Report(breaker.Success) })
+			time.Sleep(20 * time.Millisecond)
+		}
+	})
 }

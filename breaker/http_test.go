@@ -464,7 +464,7 @@ func TestRoundTripperClosesIdleConnections(t *testing.T) {
 // A handler answers 500 because its database has reported the deadline in an error of its own.
 func TestFailureAfterTheDeadlineIsASignOfOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, err := breaker.NewAdaptive(breaker.AdaptiveConfig{Samples: 1})
+		a, err := breaker.NewAdaptive(breaker.AdaptiveConfig{Min: 1, Samples: 1})
 		require.NoError(t, err)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -13,7 +13,7 @@ import (
 
 func TestCallsOfNoDurationDoNotLowerTheLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, err := breaker.NewAdaptive(breaker.AdaptiveConfig{})
+		a, err := breaker.NewAdaptive(breaker.AdaptiveConfig{Min: 1})
 		require.NoError(t, err)
 		for range 15 { // long calls, so that the limit is in use
 			_, err := a.Acquire(t.Context())

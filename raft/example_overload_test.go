@@ -16,6 +16,7 @@ func Example_overload() {
 	defer stop()
 	node, command := nodes["a"], []byte("colour=red")
 	guard, err := breaker.NewAdaptive(breaker.AdaptiveConfig{
+		Min:       20, // twice the usual number of concurrent calls
 		Algorithm: breaker.Gradient{MaxLatency: 500 * time.Millisecond},
 		WaitFor:   3 * time.Second,
 		Waiting:   10_000,

@@ -142,7 +142,7 @@ func failsafeBulkhead(maxWait time.Duration) guard {
 
 func parleyAdaptive(maxWait time.Duration) guard {
 	return func(service call) call {
-		g := must(breaker.NewAdaptive(breaker.AdaptiveConfig{WaitFor: maxWait}))
+		g := must(breaker.NewAdaptive(breaker.AdaptiveConfig{Min: 1, WaitFor: maxWait}))
 		return func(ctx context.Context) error { return breaker.Run(ctx, g, service) }
 	}
 }

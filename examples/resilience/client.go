@@ -44,7 +44,10 @@ func newClient(protections []string) (*client, error) {
 				Classify: classify,
 			})
 		case withLimit:
-			c.server.limit, err = breaker.NewAdaptive(breaker.AdaptiveConfig{WaitFor: 20 * time.Millisecond})
+			c.server.limit, err = breaker.NewAdaptive(breaker.AdaptiveConfig{
+				Min:     12, // twice the usual number of concurrent calls
+				WaitFor: 20 * time.Millisecond,
+			})
 		}
 		if err != nil {
 			return nil, err

@@ -133,7 +133,7 @@ func TestRetriesOfBadCallsEjectNoServer(t *testing.T) {
 func TestResourceExhaustedOfAHandlerLowersNoLimit(t *testing.T) {
 	for code, lowers := range map[codes.Code]bool{codes.ResourceExhausted: false, codes.Unavailable: true} {
 		synctest.Test(t, func(t *testing.T) {
-			a, err := breaker.NewAdaptive(breaker.AdaptiveConfig{Initial: 20})
+			a, err := breaker.NewAdaptive(breaker.AdaptiveConfig{Min: 1, Initial: 20})
 			require.NoError(t, err)
 			for range 100 {
 				_, _ = grpclb.GuardUnaryServer(a)(t.Context(), nil, new(grpc.UnaryServerInfo), func(context.Context, any) (any, error) {

@@ -77,7 +77,7 @@ func TestLongCallsThroughAnAdaptive(t *testing.T) {
 		s.say("%d cores, a load of %v times the capacity", cores, use)
 		sayIf(s, stalls, "a stall")
 
-		guard, busy, start := callMust(breaker.NewAdaptive(breaker.AdaptiveConfig{})), make(chan struct{}, cores), time.Now()
+		guard, busy, start := callMust(breaker.NewAdaptive(breaker.AdaptiveConfig{Min: 1})), make(chan struct{}, cores), time.Now()
 		load.run(s, 0, func(ctx context.Context, job callJob) error {
 			takes := time.Duration((0.8 + 0.4*luckOf(s, job).Float64()) * float64(load.latency))
 			if tenth := 10 * time.Since(start) / load.length; stalls && tenth >= 1 && tenth <= 2 {

@@ -66,7 +66,7 @@ func callTogether(t *testing.T, g breaker.Guard, n int, d time.Duration, result 
 func TestAdaptiveRecoversFromAnyTimes(t *testing.T) {
 	forHistories(t, 40, func(t *testing.T, h history) {
 		algorithm := oneOf[breaker.Algorithm](h, breaker.Gradient{}, breaker.Gradient{}, breaker.AIMD{})
-		adaptive := must(breaker.NewAdaptive(breaker.AdaptiveConfig{Algorithm: algorithm, DisableWaiting: true}))
+		adaptive := must(breaker.NewAdaptive(breaker.AdaptiveConfig{Min: 1, Algorithm: algorithm, DisableWaiting: true}))
 		h.phases(func(d time.Duration) {
 			callTogether(t, adaptive, 1+h.IntN(40), d, oneOf(h, nil, nil, nil, nil, nil, errFailed))
 			callTogether(t, adaptive, h.IntN(50)/49, d, context.DeadlineExceeded)

@@ -26,6 +26,7 @@ func TestTenantAboveItsQuotaHarmsNoOther(t *testing.T) {
 
 		limiter := must(ratelimit.New(quota, quota.Events))
 		guard := must(breaker.NewAdaptive(breaker.AdaptiveConfig{
+			Min:       1,
 			Algorithm: breaker.Gradient{MaxLatency: 500 * ms}, WaitFor: 3 * time.Second, Waiting: 10_000,
 		}))
 		byTenant := func(r *http.Request) breaker.Guard { return guard.For(r.Host) }

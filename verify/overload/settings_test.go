@@ -66,6 +66,7 @@ func (c cell) adaptive() breaker.Guard {
 	}
 	config := breaker.AdaptiveConfig{
 		Algorithm: breaker.Gradient{MaxLatency: maxLatency},
+		Min:       min(initial, defaultInitial), // the highest that the manual allows
 		Initial:   initial,
 		WaitFor:   min(3*time.Second, c.timeout*7/10-maxLatency),
 		Waiting:   10_000,
@@ -78,10 +79,10 @@ func (c cell) adaptive() breaker.Guard {
 
 // defaultAdaptive is the only guard of a service that stops a call when its caller gives up.
 func (c cell) defaultAdaptive() breaker.Guard {
-	return must(breaker.NewAdaptive(breaker.AdaptiveConfig{WaitFor: min(100*ms, c.timeout/4)}))
+	return must(breaker.NewAdaptive(breaker.AdaptiveConfig{Min: 1, WaitFor: min(100*ms, c.timeout/4)}))
 }
 
 // longWaitAdaptive leaves it to the deadlines to keep the queue short.
 func (cell) longWaitAdaptive() breaker.Guard {
-	return must(breaker.NewAdaptive(breaker.AdaptiveConfig{WaitFor: 3 * time.Second, Waiting: 10_000}))
+	return must(breaker.NewAdaptive(breaker.AdaptiveConfig{Min: 1, WaitFor: 3 * time.Second, Waiting: 10_000}))
 }

@@ -73,22 +73,23 @@ func forQuickCalls(config breaker.AdaptiveConfig) guardFunc {
 	return adaptiveWith(config)
 }
 
-// forLongCalls has the settings of "Calls of seconds", for at most ten usual calls in flight.
+// forLongCalls has the settings of "Calls of seconds", for ten usual calls in flight.
 func forLongCalls(call time.Duration) guardFunc {
-	return adaptiveWith(breaker.AdaptiveConfig{Algorithm: breaker.Gradient{Remeasure: 100 * call}, Window: call})
+	return adaptiveWith(breaker.AdaptiveConfig{Min: 20, Algorithm: breaker.Gradient{Remeasure: 100 * call}, Window: call})
 }
 
+// Each Min is twice the calls that run at once in the first period of its service.
 func TestChoiceOfAGuard(t *testing.T) {
 	for _, row := range []struct {
 		name     string
 		service  bottleneck
 		adaptive guardFunc
 	}{
-		{"Twice the capacity, calls of 10 ms", quickOverload, forQuickCalls(breaker.AdaptiveConfig{})},
+		{"Twice the capacity, calls of 10 ms", quickOverload, forQuickCalls(breaker.AdaptiveConfig{Min: 5})},
 		{"Twice the capacity, calls of 2 s", slowOverload, forLongCalls(2 * time.Second)},
-		{"A dependency slows from 100 ms to 3 s", slowDependency, forQuickCalls(breaker.AdaptiveConfig{})},
-		{"The 30 s after five seconds of quick 503s", quickErrors, forQuickCalls(breaker.AdaptiveConfig{})},
-		{"20 replicas on one database, at twice its capacity", sharedDatabase, forQuickCalls(breaker.AdaptiveConfig{Initial: 10})},
+		{"A dependency slows from 100 ms to 3 s", slowDependency, forQuickCalls(breaker.AdaptiveConfig{Min: 4})},
+		{"The 30 s after five seconds of quick 503s", quickErrors, forQuickCalls(breaker.AdaptiveConfig{Min: 100})},
+		{"20 replicas on one database, at twice its capacity", sharedDatabase, forQuickCalls(breaker.AdaptiveConfig{Min: 2, Initial: 10})},
 	} {
 		t.Run(row.name, func(t *testing.T) {
 			requireRow(t, row.name, row.service, noGuard, bulkheadOf(row.service.workers/row.service.replicas), row.adaptive)
@@ -102,11 +103,11 @@ func TestChoiceOfOtherSettings(t *testing.T) {
 		service bottleneck
 		guard   guardFunc
 	}{
-		{"Calls of 2 s, `Adaptive` with its defaults", slowOverload, adaptiveWith(breaker.AdaptiveConfig{})},
-		{"Slow dependency, `Adaptive` with its defaults", slowDependency, adaptiveWith(breaker.AdaptiveConfig{})},
+		{"Calls of 2 s, `Adaptive` with only `Min`", slowOverload, adaptiveWith(breaker.AdaptiveConfig{Min: 20})},
+		{"Slow dependency, `Adaptive` with only `Min`", slowDependency, adaptiveWith(breaker.AdaptiveConfig{Min: 4})},
 		{"Slow dependency, `Adaptive` with a `Min` of 20", slowDependency, forQuickCalls(breaker.AdaptiveConfig{Min: 20})},
 		{"Slow dependency, `Bulkhead` of 20 instead of 100", slowDependency, bulkheadOf(20)},
-		{"Quick 503s, `Adaptive` with a `Min` of the usual 50 calls", quickErrors, forQuickCalls(breaker.AdaptiveConfig{Min: 50})},
+		{"Quick 503s, `Adaptive` with a `Min` of 1", quickErrors, forQuickCalls(breaker.AdaptiveConfig{Min: 1})},
 		{"20 replicas, each with a `Bulkhead` of the whole capacity", sharedDatabase, bulkheadOf(sharedDatabase.workers)},
 		{"20 replicas at 80% of the capacity, `Bulkhead` of 2 with a `Waiting` of 2", healthyDatabase, bulkheadWithQueue(2, 2)},
 		{"20 replicas at 80% of the capacity, `Bulkhead` of 2 with a `Waiting` of 20", healthyDatabase, bulkheadWithQueue(2, 20)},

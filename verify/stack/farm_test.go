@@ -75,6 +75,7 @@ func newFarm(t *testing.T, size, workers int, mean time.Duration, p protection) 
 			s.freeAt = make([]time.Time, workers)
 		case adaptive:
 			s.guard = must(breaker.NewAdaptive(breaker.AdaptiveConfig{
+				Min:       1,
 				Algorithm: breaker.Gradient{MaxLatency: 500 * time.Millisecond}, // at least twice a request without load
 			}))
 		case bulkhead:
