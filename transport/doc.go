@@ -73,8 +73,8 @@
 //  6. Avoid head-of-line blocking: let small calls overtake large ones, and do not queue the messages
 //     of one service behind those of another. Otherwise, on a slow link, raft and pbft replace their
 //     leader, and gossip joins late.
-//  7. Do not shed the calls of a protocol in a Serve interceptor. To quorum and raft, such an error
-//     looks like the answer of an old release, so they do without newer features for a moment.
+//  7. Do not shed the calls of a protocol in a Serve interceptor. Quorum and raft take such an error for
+//     a failure of the node. A quorum node of v0.17.0 then fails its writes until its next round of repair.
 //  8. Give a wrapper the method Unwrap() Transport. The check of service names, the discovery of
 //     gossip and the simulator need it to find the Transport inside.
 //

@@ -43,8 +43,6 @@ const ErrDenied = Code("transport: permission denied")
 //
 // A Code is an answer of a service that works. By default, packages breaker and lb count no
 // failure, and package retry makes no further attempt.
-//
-// While one of the two nodes runs v0.2.0 of this module, the caller gets only the text.
 type Code string
 
 // Error returns the code.

@@ -13,7 +13,7 @@ type CallFunc func(ctx context.Context, node, service string, request []byte) (r
 type Interceptor func(ctx context.Context, node, service string, request []byte, next CallFunc) (response []byte, err error)
 
 // Interceptors are those of one node. Each may be nil. Do not shed the calls of a protocol in Serve,
-// because quorum and raft take such an error for the answer of an old release.
+// because quorum and raft take such an error for a failure of the node.
 type Interceptors struct {
 	Call  Interceptor // for the calls that this node makes; node is the one that is called
 	Serve Interceptor // for the calls that this node handles; node is the caller

@@ -23,7 +23,7 @@ func TestTransportPassesTheSuite(t *testing.T) {
 					t.Cleanup(func() { _ = node.Close() })
 					return tracing.Transport(node)
 				}
-				c.Run(t, transporttest.Network{ErrorCodes: true, MaxCalls: 4096, Join: join})
+				c.Run(t, transporttest.Network{MaxCalls: 4096, Join: join})
 			})
 		})
 	}

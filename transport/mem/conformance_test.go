@@ -26,9 +26,8 @@ func join(tb testing.TB, network *mem.Network, name string) *mem.Transport {
 func fresh(tb testing.TB) transporttest.Network {
 	network := mem.NewNetwork()
 	return transporttest.Network{
-		ErrorCodes: true,
-		MaxCalls:   mem.MaxCalls,
-		Join:       func(name string) transport.Transport { return join(tb, network, name) },
+		MaxCalls: mem.MaxCalls,
+		Join:     func(name string) transport.Transport { return join(tb, network, name) },
 	}
 }
 

@@ -16,9 +16,8 @@ func TestConformance(t *testing.T) {
 			sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
 				sim.Run(t, sim.Config{Seed: seed, Queue: calls}, func(w *sim.World) {
 					c.Run(w.T(), transporttest.Network{
-						Join:       func(name string) transport.Transport { return w.Join(name) },
-						ErrorCodes: true,
-						MaxCalls:   calls,
+						Join:     func(name string) transport.Transport { return w.Join(name) },
+						MaxCalls: calls,
 					})
 				})
 			})

@@ -18,8 +18,7 @@ func TestConformance(t *testing.T) {
 			transporttest.Run(t, func(t *testing.T) transporttest.Network {
 				cluster := newCluster(t, s)
 				return transporttest.Network{
-					ErrorCodes: true,
-					MaxCalls:   4096, // the default of Config.MaxCalls
+					MaxCalls: 4096, // the default of Config.MaxCalls
 					Join: func(name string) transport.Transport {
 						node := cluster.listen(name, tcp.Config{})
 						cluster.setAddress(name, node.Addr().String())

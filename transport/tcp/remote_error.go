@@ -9,11 +9,11 @@ import (
 // maxErrorText is the most bytes of a handler's error that are sent.
 const maxErrorText = 4 << 10
 
-// encodeError returns the response for a handler's error in a version of the protocol.
+// encodeError returns the response for a handler's error.
 // It cuts the text off at maxBody, which must have room for any code.
-func encodeError(e *transport.RemoteError, version byte, maxBody int) (s status, body []byte) {
+func encodeError(e *transport.RemoteError, maxBody int) (s status, body []byte) {
 	s = statusError
-	if e.Code != "" && version >= versionWithCodes {
+	if e.Code != "" {
 		s, body = statusCodedError, append([]byte{byte(len(e.Code))}, e.Code...)
 	}
 	room := min(maxErrorText, maxBody) - len(body)

@@ -7,8 +7,7 @@ import (
 
 // The two streams of a connection are not in order with each other, and a request that must be
 // delivered outlives its call. So several requests can have the same slot, and the arrival of one
-// says nothing about the others. Only a whole number identifies a call. Nodes up to v0.7.0 instead
-// cancel a request when another one arrives with the same slot, which is the lowest 20 bits of the number.
+// says nothing about the others. Only a whole number identifies a call.
 
 // A requestTable has the requests of one connection that wait or run, by their numbers. The zero
 // value is ready to use.
@@ -90,7 +89,6 @@ const maxEarlyCancels = 256
 // earlyCancels has the numbers of the last cancels on the small stream that found no request,
 // oldest first. Each has overtaken a large request, or belongs to one that has ended. A forgotten
 // cancel only takes effect later, because the caller repeats it behind the request.
-// Callers send such cancels from v0.6.0 on, and nodes up to v0.7.0 forget all of them.
 type earlyCancels []uint64
 
 func (e *earlyCancels) add(id uint64) {
