@@ -51,7 +51,7 @@ type MemberHash struct {
 // members, so a call takes about five times as much processor time among 1,000 others as among 100.
 //
 // A member is not compared if it is silent for four election timeouts, has not applied the entry after
-// ten, runs a release before v0.8.0, or has Config.DisableSnapshots. The same holds if its Snapshot fails,
+// ten, or has Config.DisableSnapshots. The same holds if its Snapshot fails,
 // panics or stalls, and if no member writes any data.
 //
 // The errors are those of Barrier, and ErrMembership if this node is not a member. If ctx ends, the

@@ -92,7 +92,7 @@ func (r *replica) askForData(ctx context.Context, node, group string) raftguard.
 		return raftguard.ClosedLog
 	case errors.As(err, new(*peer.RemoteError)) && errors.Is(err, ErrNotLeader):
 		return raftguard.NoLog
-	case err != nil, report.Level == 0: // a node of level 0 does not report its data
+	case err != nil:
 		return raftguard.Unknown
 	}
 	return describeData(report)

@@ -9,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/raft"
-	"github.com/parley-go/parley/raft/internal/peer"
 	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/sim"
 )
@@ -59,8 +58,7 @@ func TestLeaderMayStopIfAMajorityOfTheOthersIsConnected(t *testing.T) {
 // that node has made contact.
 type pausingTransport struct {
 	transport.Transport
-	paused   sync.Map
-	release3 bool // the node answers like one of that release
+	paused sync.Map
 }
 
 func (p *pausingTransport) Call(ctx context.Context, to, service string, body []byte) ([]byte, error) {
@@ -80,19 +78,11 @@ func (p *pausingTransport) Receive(service string, h func(string, []byte)) func(
 func (p *pausingTransport) Serve(service string, h func(context.Context, string, []byte) ([]byte, error)) func() {
 	return p.Transport.Serve(service, func(ctx context.Context, from string, body []byte) ([]byte, error) {
 		p.paused.Delete(from)
-		var q peer.Request
-		if !p.release3 || q.Decode(body) != nil || q.Op != peer.OpReport {
-			return h(ctx, from, body)
-		}
-		q.Data = nil
-		response := must(h(ctx, from, q.Append(nil)))
-		report := must(peer.DecodeReport(must(peer.ReadResponse(from, response))))
-		report.Level = 1
-		return peer.AppendResponse(nil, report.Append(nil), nil), nil
+		return h(ctx, from, body)
 	})
 }
 
-// Voters of release 3 are upgraded, and then restarted once more. The learner d asks.
+// Each voter is restarted twice. The learner d asks.
 func TestEveryVoterMayStopInTheRollOutOfAHealthyGroup(t *testing.T) {
 	sim.Run(t, sim.Config{Faults: sim.Faults{Delay: sim.Constant(20 * time.Millisecond)}}, func(w *sim.World) {
 		t := w.T()
@@ -110,7 +100,7 @@ func TestEveryVoterMayStopInTheRollOutOfAHealthyGroup(t *testing.T) {
 		}
 		for _, name := range []string{"a", "b", "c", "d"} {
 			storages[name] = raft.NewMemoryStorage()
-			start(name, &pausingTransport{Transport: w.Join(name), release3: name != "d"})
+			start(name, &pausingTransport{Transport: w.Join(name)})
 		}
 		for _, name := range abc {
 			require.NoError(t, nodes[name].Ready(ctx))

@@ -2,7 +2,6 @@ package raft_test
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync/atomic"
 	"testing"
@@ -10,7 +9,6 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/codec"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/internal/peer"
 	"github.com/parley-go/parley/transport"
@@ -56,39 +54,19 @@ func TestLearnerDoesNotUseTheLeaderOfAnotherGroup(t *testing.T) {
 	}
 }
 
-// A mixedTransport can drop its messages, and imitate release 4.
+// A mixedTransport can drop its messages, and hide that a leader checks GroupID.
 type mixedTransport struct {
 	transport.Transport
-	refuseGroupID atomic.Bool // the receiver of the next request does not know GroupID
-	hideCheck     bool        // messages do not announce the check of GroupID
-	dropMessages  atomic.Bool
+	sentGroupID  atomic.Bool // a request has had a GroupID
+	hideCheck    bool        // messages do not announce the check of GroupID
+	dropMessages atomic.Bool
 }
 
 func (m *mixedTransport) Call(ctx context.Context, to, service string, body []byte) ([]byte, error) {
-	if err := decodeAsRelease4(body); err != nil && m.refuseGroupID.CompareAndSwap(true, false) {
-		if !errors.Is(err, raft.ErrVersion) {
-			return nil, err
-		}
-		return peer.AppendResponse(nil, nil, peer.Refused(err)), nil
+	if q := new(peer.Request); q.Decode(body) == nil && q.GroupID != 0 {
+		m.sentGroupID.Store(true)
 	}
 	return m.Transport.Call(ctx, to, service, body)
-}
-
-// decodeAsRelease4 returns the error of release 4 for the start of a request. That release reads the
-// name of the group before it checks the op.
-func decodeAsRelease4(body []byte) error {
-	var op byte
-	var group []byte
-	c := codec.Decoder(body[1:]) // after the version
-	codec.Byte(c, &op)
-	codec.Bytes(c, &group)
-	switch {
-	case c.Failed() || len(group) > peer.MaxGroup:
-		return peer.ErrMalformed
-	case op > byte(peer.OpReport):
-		return raft.ErrVersion
-	}
-	return nil
 }
 
 func (m *mixedTransport) Send(to, service string, body []byte) error {
@@ -99,13 +77,13 @@ func (m *mixedTransport) Send(to, service string, body []byte) error {
 		return m.Transport.Send(to, service, body)
 	}
 	var in peer.Inbox
-	older := []byte{in.Open(m.Local(), to, body)}
+	changed := []byte{in.Open(m.Local(), to, body)}
 	defer in.Close()
 	for in.Next() {
 		in.Message.Force = false
-		older = peer.AppendMessage(older, string(in.Group), &in.Message)
+		changed = peer.AppendMessage(changed, string(in.Group), &in.Message)
 	}
-	return m.Transport.Send(to, service, older)
+	return m.Transport.Send(to, service, changed)
 }
 
 // startMixed starts a and b with mixed transports.
@@ -133,16 +111,6 @@ func TestLearnerUsesALeaderThatItDoesNotHear(t *testing.T) {
 	})
 }
 
-func TestCommandIsRepeatedAfterARollbackOfTheLeader(t *testing.T) {
-	simulate(t, noFaults, primaryAndReplica, func(t *testing.T, s *simulatedGroup) {
-		b := s.startMixed(false)["b"]
-		b.refuseGroupID.Store(true)
-		_, err := s.nodes["b"].Propose(t.Context(), []byte("new"))
-		require.NoError(t, err)
-		require.False(t, b.refuseGroupID.Load(), "the first request was refused")
-	})
-}
-
 func TestRefusalOfAForwardedCommandIsFinal(t *testing.T) {
 	config := primaryAndReplica
 	config.CheckCommand = func([]byte) error { return errFull }
@@ -155,13 +123,12 @@ func TestRefusalOfAForwardedCommandIsFinal(t *testing.T) {
 	})
 }
 
-func TestLearnerOfAnOlderLeaderRefusesALowerReadIndex(t *testing.T) {
+func TestLearnerOfALeaderWithoutTheCheckRefusesALowerReadIndex(t *testing.T) {
 	simulate(t, noFaults, primaryAndReplica, func(t *testing.T, s *simulatedGroup) {
 		b := s.startMixed(true)["b"]
-		b.refuseGroupID.Store(true)
 		must(s.nodes["b"].Propose(t.Context(), []byte("old")))
 		require.NoError(t, s.nodes["b"].Barrier(t.Context()))
-		require.True(t, b.refuseGroupID.Load(), "no request has had the id")
+		require.False(t, b.sentGroupID.Load())
 
 		s.Crash("a")
 		require.NoError(t, s.nodes["a"].Close())

@@ -20,7 +20,7 @@ func (b backupID) checksumAt(index uint64) uint64 {
 }
 
 // isOtherBackup reports whether the backup of this node ends at the Index and LogTerm of a message,
-// but has another checksum. Older releases send no checksum, and are accepted.
+// but has another checksum. A message without a checksum is accepted.
 func (c *Core) isOtherBackup(m *Message, checksum uint64) bool {
 	own := c.backup.checksumAt(m.Index)
 	if own == 0 || checksum == 0 || own == checksum || !c.hasOnlyBackup() {

@@ -34,7 +34,7 @@ func TestCandidateTakesACommitIndexOnlyIfItsLogMatches(t *testing.T) {
 	}
 }
 
-func TestVoteOfAnOlderReleaseCountsButCommitsNothing(t *testing.T) {
+func TestVoteWithoutALogTermCountsButCommitsNothing(t *testing.T) {
 	s := newTestNode(t, 3, 1, 2, 2).become(Candidate)
 	s.receive(Message{Kind: MsgVoteReply, From: "b", Term: s.term, Commit: 3})
 	require.Equal(t, Leader, s.Role())

@@ -25,7 +25,7 @@ func (n *simNode) endCongestion() {
 	n.queued = n.queued[:0]
 }
 
-// receiveConfirmation ignores the message on a node of an older release.
+// receiveConfirmation ignores the message on a node without confirmations.
 func (n *simNode) receiveConfirmation(m *Message) {
 	if !n.config.Confirmations {
 		return

@@ -19,7 +19,6 @@ import (
 
 const (
 	// clockService is the service at which a member tells its wall clock to other members.
-	// A node of v0.3.0 lacks it, so the other nodes compare their clocks without that node.
 	clockService = "lease.clock"
 	// clockTolerance is how much two clocks may differ and still agree.
 	clockTolerance = 2 * time.Second

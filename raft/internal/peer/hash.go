@@ -72,7 +72,7 @@ func decodeHashReply(response []byte) (r HashReply, err error) {
 	return r, err
 }
 
-// Hash sends a HashRequest. If the node is below level 5, the error matches ErrRefused, or is that of its handler.
+// Hash sends a HashRequest.
 func (r *Requester) Hash(ctx context.Context, to Target, q HashRequest) (HashReply, error) {
 	response, err := r.Call(ctx, to, &Request{Op: OpHash, Data: codec.Append(nil, q.fields)})
 	if err != nil {
