@@ -10,7 +10,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/pbft/internal/core"
-	"github.com/parley-go/parley/transport"
 )
 
 var bulkCommand = strings.Repeat("x", 40_000)
@@ -73,22 +72,6 @@ func TestBulkRequestIsForwardedOnlyToAMemberThatLacksIt(t *testing.T) {
 		c.propose(1, "x")
 		c.Less(c.secondsFor(bulkCommand), 0.6)
 		c.Zero(toOthers.Load())
-	})
-}
-
-func TestBulkMessagesReachMembersThatWereDowngraded(t *testing.T) {
-	var downgraded atomic.Bool
-	primary := tap{call: func(_ context.Context, _ string, request []byte) error {
-		if downgraded.Load() && request[0] == peerCallVersion {
-			return new(transport.RemoteError)
-		}
-		return nil
-	}}
-	simulate(t, setup{taps: map[string]tap{"a": primary}}, func(c *cluster) {
-		c.propose(1, bulkCommand)
-		downgraded.Store(true)
-		c.Less(c.secondsFor(bulkCommand), 0.6)
-		c.Zero(c.nodes["b"].Stats().ViewChanges)
 	})
 }
 

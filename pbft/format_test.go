@@ -88,7 +88,7 @@ func TestPeerCallsMatchTheGoldenFiles(t *testing.T) {
 		var decoded peerCall
 		require.NoError(t, decodeUpTo(peerCallVersion, data, decoded.code))
 		require.Equal(t, peerCall{kind, []byte("body")}, decoded)
-		require.ErrorIs(t, decode(data, new(fetch).code), raft.ErrVersion, "as release 5 reads it")
+		require.ErrorIs(t, decode(data, new(fetch).code), raft.ErrVersion, "a call is no fetch")
 	}
 }
 
@@ -127,7 +127,7 @@ func TestNodeStateOfVersion2MatchesTheGoldenFile(t *testing.T) {
 	var decoded nodeState
 	require.NoError(t, decodeUpTo(snapshotVersion, data, decoded.code))
 	require.Equal(t, state, decoded)
-	require.ErrorIs(t, decode(data, new(nodeState).code), raft.ErrVersion, "as release 3 reads it")
+	require.ErrorIs(t, decode(data, new(nodeState).code), raft.ErrVersion, "a reader of version 1 refuses it")
 	data[0]++
 	require.ErrorIs(t, decodeUpTo(snapshotVersion, data, new(nodeState).code), raft.ErrVersion)
 }

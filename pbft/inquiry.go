@@ -2,12 +2,10 @@ package pbft
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/parley-go/parley/internal/codec"
 	"github.com/parley-go/parley/internal/service"
-	"github.com/parley-go/parley/transport"
 )
 
 // peerCallVersion is the version of a peerCall. A call of version 1 to the same service is a fetch.
@@ -37,6 +35,7 @@ func encodePeerCall(kind peerCallKind, body []byte) []byte {
 }
 
 // An inquiry asks whether a member votes, and which of some requests it lacks. It is never a bulk body.
+// A member of v0.17.0 sends an empty one after its start, and sends no further peerCall without a reply.
 type inquiry struct {
 	decided uint64    // the last batch of the sender
 	offers  []request // without operations and signatures
@@ -68,31 +67,11 @@ type answeredInquiry struct {
 	offers []request
 }
 
-// callPeer sends an encoded peerCall, and learns whether the peer knows that version.
+// callPeer sends an encoded peerCall.
 func (n *Node) callPeer(ctx context.Context, p *peer, call []byte, timeout time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	response, err := n.config.Transport.Call(service.WithSmallResponse(ctx), p.name, n.signer.peerService, call)
-	switch {
-	case err == nil:
-		p.version.Store(peerCallVersion)
-	case errors.Is(err, transport.ErrDenied):
-		p.version.Store(0)
-	case errors.As(err, new(*transport.RemoteError)):
-		p.version.Store(formatVersion)
-	}
-	return response, err
-}
-
-func (p *peer) takesPeerCalls() bool { return p.version.Load() == peerCallVersion }
-
-// exchangeVersions sends an empty inquiry, unless the version of the peer is known. Each node does
-// that after its start, so the peers also learn of an upgrade.
-func (n *Node) exchangeVersions(p *peer) {
-	if p.version.Load() == 0 {
-		call := encodePeerCall(inquiryCall, encode(new(inquiry).code))
-		n.running.Go(func() { _, _ = n.callPeer(n.ctx, p, call, n.longestFetch()) }) // repeated after the next fetch
-	}
+	return n.config.Transport.Call(service.WithSmallResponse(ctx), p.name, n.signer.peerService, call)
 }
 
 func (n *Node) inquireOfAll(offers []request) {
@@ -100,13 +79,11 @@ func (n *Node) inquireOfAll(offers []request) {
 	call := encodePeerCall(inquiryCall, encode(q.code))
 	oldest := n.grace.oldest
 	for _, p := range n.peers {
-		if p.takesPeerCalls() {
-			ctx, cancel := n.calls.add(n.ctx, func() bool { return n.grace.oldest != oldest })
-			n.running.Go(func() {
-				defer cancel()
-				n.inquire(ctx, p, call, offers)
-			})
-		}
+		ctx, cancel := n.calls.add(n.ctx, func() bool { return n.grace.oldest != oldest })
+		n.running.Go(func() {
+			defer cancel()
+			n.inquire(ctx, p, call, offers)
+		})
 	}
 }
 

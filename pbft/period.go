@@ -8,8 +8,7 @@ import "time"
 //
 // Members must sign the same bytes, so all change the version at the same checkpoint: the first
 // one at which the sessions show that every member knows version 2. A member announces that in
-// the field seq of its startup requests, which is 0 in release 3. Nodes of that release apply such
-// a request like any other, and have it in their snapshots.
+// the field seq of its startup requests, which is 0 in the logs and snapshots that v0.3.0 has stored.
 const (
 	snapshotVersion = 2
 	announcement    = 1 << 63 // plus the newest version; no Client counts that far

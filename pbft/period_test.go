@@ -16,7 +16,7 @@ func (c *cluster) snapshotVersionOf(name string) uint8 {
 	return own.version
 }
 
-// The startup requests of release 3 have the seq 0. verify/pbft has a test with its real code.
+// A startup request with the seq 0, as in a log that v0.3.0 has stored, announces no version.
 func TestSnapshotsChangeWhenAllMembersKnowTheVersion(t *testing.T) {
 	simulate(t, setup{checkpoints: 16}, func(c *cluster) {
 		expectAfterCheckpoint := func(version uint8) {

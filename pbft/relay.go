@@ -21,14 +21,11 @@ func (n *Node) forwardWaiting() {
 
 // forward leaves a large request to the inquiries, which ask first whether a peer lacks it.
 func (n *Node) forward(r *request) {
-	var o *outgoing
+	if r.size() >= largeMessage {
+		return
+	}
+	o := outgoingRequest(r)
 	for _, p := range n.peers {
-		if r.size() >= largeMessage && p.takesPeerCalls() {
-			continue
-		}
-		if o == nil {
-			o = outgoingRequest(r)
-		}
 		n.send(p, o)
 	}
 }

@@ -82,7 +82,7 @@ func (n *Node) transmit(p *peer, o *outgoing) error {
 	if o.kind == requestCall {
 		service = n.signer.peerService
 	}
-	if len(o.body) <= bulkSize || !p.takesPeerCalls() || p.sending.Load() >= maxBulkCallBytes {
+	if len(o.body) <= bulkSize || p.sending.Load() >= maxBulkCallBytes {
 		return n.config.Transport.Send(p.name, service, o.body)
 	}
 	if err := n.config.Transport.Send(p.name, service, []byte(permitMessage)); err != nil {

@@ -192,7 +192,7 @@ const (
 	fetchPiece     fetchKind = 2 // of checkpoint number; the response is the piece itself
 )
 
-// In a fetch of decisions, the field piece chooses the size of the response. Older members ignore it.
+// In a fetch of decisions, the field piece chooses the size of the response.
 const (
 	usualHistory  = 0 // about fetchBytes
 	smallHistory  = 1 // errBulkResponse in place of a bulk body
