@@ -24,7 +24,6 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync/atomic"
 	"time"
 
 	"github.com/parley-go/parley/raft"
@@ -36,7 +35,7 @@ const maxLead = 1000
 // maxTimerLag is how long commands wait for the timer of another node, in milliseconds.
 const maxTimerLag = 100
 
-// stateVersion is raft.Config.Version. Nodes up to v0.8.0 have version 0, and estimates without a limit.
+// stateVersion is raft.Config.Version. Beside a node with a lower one, v0.17.0 adds the time to an idle log.
 const stateVersion = 1
 
 // now returns the estimated time of the log. It never goes back.
@@ -94,7 +93,7 @@ func (m *stateMachine) newEntry(updates []update) logEntry {
 func (m *stateMachine) newTimer(u update, old int64) int64 {
 	timer := time.Since(m.started).Milliseconds() + u.Delta
 	switch {
-	case u.Delta <= 0: // nodes of version 0 send no TTL, and add no margin
+	case u.Delta <= 0: // an entry that v0.8.0 or an earlier release has stored has no TTL and no margin
 		return 0
 	case u.Condition != ifExpiresEarlier:
 		return timer
@@ -190,9 +189,8 @@ func (m *stateMachine) deletion(due dueKeys) []byte {
 
 // An expirer proposes the entries that make keys expire.
 type expirer struct {
-	node       *raft.Node
-	state      *stateMachine
-	hasOldNode atomic.Bool // a member had version 0 when all members last answered
+	node  *raft.Node
+	state *stateMachine
 }
 
 // deleteDue returns when each key is removed, is renewed or has lost its timer on this node.
@@ -214,17 +212,10 @@ func (e *expirer) deleteDue(ctx context.Context, due dueKeys) error {
 	return nil
 }
 
-// advanceTime adds the time to an idle log while a key has a TTL. It also does so beside a node of
-// version 0, whose estimate would otherwise get far ahead.
+// advanceTime adds the time to an idle log while a key has a TTL.
 func (e *expirer) advanceTime(ctx context.Context) {
-	if stopsSoon, hasTTLs := e.state.needsTime(); stopsSoon && (hasTTLs || e.hasOldNode.Load()) {
+	if stopsSoon, hasTTLs := e.state.needsTime(); stopsSoon && hasTTLs {
 		_, _ = e.node.Propose(ctx, e.state.newEntry(nil).encode()) // the next call tries again
-	}
-}
-
-func (e *expirer) checkVersions(ctx context.Context) {
-	if version, err := e.node.GroupVersion(ctx); err == nil {
-		e.hasOldNode.Store(version < stateVersion)
 	}
 }
 

@@ -6,11 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/parley-go/parley/transport/sim"
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-
-	"github.com/parley-go/parley/raft"
-	"github.com/parley-go/parley/transport/sim"
 )
 
 func TestLockFromARestartedNodeLivesForItsTTL(t *testing.T) {
@@ -173,7 +171,7 @@ func TestIdleClusterWritesOnlyWhileAKeyHasATTL(t *testing.T) {
 		c.kill("c")
 		defer c.start("c")
 		c.restart("b")
-		require.Zero(t, c.idleEntries("a"), "while the version of a node is unknown")
+		require.Zero(t, c.idleEntries("a"), "while a node is down")
 	})
 }
 
@@ -218,19 +216,6 @@ func TestReplicasAgreeWhileKeysExpire(t *testing.T) {
 			require.True(t, comparison.Agree, "%+v", comparison)
 			time.Sleep(200 * time.Millisecond)
 		}
-	})
-}
-
-func TestIdleClusterWritesTheTimeForAnOldNode(t *testing.T) {
-	simulateCluster(t, 1, func(t *testing.T, c *simulatedCluster) {
-		require.Equal(t, "+OK", c.send("a", "SET k v"))
-		old, err := raft.Start(raft.Config{Transport: c.Join("old"), Storage: raft.NewMemoryStorage(), StateMachine: &stateMachine{}})
-		require.NoError(t, err)
-		defer old.Close()
-		require.NoError(t, c.store("a").node.AddVoter(t.Context(), "old"))
-		require.Greater(t, c.idleEntries("a"), uint64(15))
-		require.NoError(t, c.store("a").node.Remove(t.Context(), "old"))
-		require.Zero(t, c.idleEntries("a"))
 	})
 }
 

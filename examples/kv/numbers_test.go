@@ -41,7 +41,7 @@ func TestIncrementFloatWithExtremeNumbers(t *testing.T) {
 	}
 }
 
-// Up to v0.15.0, a node accepted this increment, and never got past its entry.
+// A log that v0.15.0 or an earlier release has stored can have this increment.
 func TestLogWithATinyIncrementIsAppliedWhole(t *testing.T) {
 	m := &stateMachine{}
 	for _, u := range []update{setKey("before", "1"), addFloat("k", "1e-99999999"), setKey("after", "2")} {

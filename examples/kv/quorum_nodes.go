@@ -48,8 +48,7 @@ func (s *quorumStore) knowsNode(name string) bool {
 		slices.ContainsFunc(s.store.Status().Peers, func(p quorum.PeerStatus) bool { return p.Node == name })
 }
 
-// replicasKey is the key in gossip under which a node publishes its number of replicas. Nodes of
-// release 2 do not set it.
+// replicasKey is the key in gossip under which a node publishes its number of replicas.
 const replicasKey = "replicas"
 
 // checkJoiner returns an error if a node cannot become a member.

@@ -47,7 +47,7 @@ func (s *quorumStore) countKeys(pageContext func() context.Context) (count int, 
 }
 
 // listPage looks at the values, because the store does not know the time of expiry of those that
-// were written while a member ran release 2.
+// were stored with Put: by v0.2.0, or before the node had heard from all members.
 func (s *quorumStore) listPage(ctx context.Context, r quorum.Range) (keys []string, next string, err error) {
 	keys, next, err = s.store.ListFunc(ctx, r, func(_ string, value []byte) (bool, error) {
 		it, err := decodeItem(value)
