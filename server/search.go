@@ -18,8 +18,8 @@ const (
 	// maxSearch is how long an empty node waits for the first answer of another node. Nodes that have
 	// lost a member try its address about every five seconds.
 	maxSearch = 10 * time.Second
-	// maxJoinWait is how long it then waits until gossip shows all seeds that have answered. A seed of
-	// another cluster that runs release 4 or earlier answers, but never appears there.
+	// maxJoinWait is how long it then waits until gossip shows all seeds that have answered. A seed can
+	// answer and never appear there, for example if it stops after its answer.
 	maxJoinWait = time.Minute
 	// searchInterval is the time between the attempts of both waits.
 	searchInterval = 3 * time.Second

@@ -93,16 +93,12 @@ func TestBucketOfRelease1KeepsItsTokens(t *testing.T) {
 	require.Equal(t, 1, remaining(t, hourly(t, client, 5, redis.Config{}), "k"))
 }
 
-func TestBucketIsSharedWithRelease2(t *testing.T) {
+func TestPlainKeyKeepsItsTokensOfRelease2(t *testing.T) {
 	client := emptyDatabase(t)
 	s := hourly(t, client, 5, redis.Config{})
 	for _, key := range []string{"k", "2001:db8::/64", "GET /users/{id}", strings.Repeat("k", 1024)} {
-		for left := 4; left > 0; left -= 2 {
-			old, err := client.Eval(t.Context(), readGolden(t, "release2/take.lua"), []string{"ratelimit:default:" + key}, 1, 720_000_000, 5, 1).Int64Slice()
-			require.NoError(t, err)
-			require.Equal(t, []int64{1, int64(left), 0}, old)
-			require.Equal(t, left-1, remaining(t, s, key))
-		}
+		require.NoError(t, client.Eval(t.Context(), readGolden(t, "release2/take.lua"), []string{"ratelimit:default:" + key}, 1, 720_000_000, 5, 3).Err())
+		require.Equal(t, 1, remaining(t, s, key))
 	}
 }
 

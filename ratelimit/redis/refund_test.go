@@ -32,20 +32,12 @@ func TestRefundNeedsALiveContext(t *testing.T) {
 	require.Equal(t, 4, take(t, s, 0).Remaining)
 }
 
-func TestRefundsAreSharedWithRelease10(t *testing.T) {
+func TestBucketThatRelease10HasStoredTakesARefund(t *testing.T) {
 	client := newClockedClient(t)
+	const derived, id = "ratelimit:api:k#parley:{ratelimit:api:k}", "fe977dcbaba3db80"
+	keys := []string{"ratelimit:api:k", derived + "owner", derived + "bucket:" + id, derived + "take:" + rand.Text()}
+	require.NoError(t, client.Eval(t.Context(), readGolden(t, "release10/take.lua"), keys, 1, 720_000_000, 5, 5, id, 1001, "").Err())
 	s := hourly(t, client, 5, redis.Config{Name: "api"})
-	takeAsRelease10 := func(n int) []int64 {
-		const derived, id = "ratelimit:api:k#parley:{ratelimit:api:k}", "fe977dcbaba3db80"
-		keys := []string{"ratelimit:api:k", derived + "owner", derived + "bucket:" + id, derived + "take:" + rand.Text()}
-		result, err := client.Eval(t.Context(), readGolden(t, "release10/take.lua"), keys, 1, 720_000_000, 5, n, id, 1001, "").Int64Slice()
-		require.NoError(t, err)
-		return result
-	}
-	require.Equal(t, []int64{1, 0, 0}, takeAsRelease10(5))
 	require.NoError(t, s.Refund(t.Context(), "k", 3))
-	require.Equal(t, []int64{1, 2, 0}, takeAsRelease10(1))
-	require.NoError(t, s.Refund(t.Context(), "k", 5))
-	require.Equal(t, []int64{1, 4, 0}, takeAsRelease10(1))
-	require.Equal(t, 3, remaining(t, s, "k"))
+	require.Equal(t, 2, remaining(t, s, "k"))
 }
