@@ -37,7 +37,7 @@ const (
 	silence  = 300 * time.Millisecond
 )
 
-// Since v0.16.0, a sender numbers its large commands separately. A leader of either release must apply
+// A sender numbers its large commands separately. A leader of either release must apply
 // each command once, also if a transport repeats or delays it.
 func TestRaftCommandsAreAppliedOnceBetweenReleases(t *testing.T) {
 	if *released == "" {
@@ -67,13 +67,9 @@ func TestRaftProcess(t *testing.T) {
 	case *leaderAddress != "":
 		s := newSender(t, *leaderAddress)
 		s.checkRepetitions()
-		applied, err := s.proposeOvertaken(silence)
-		if err == nil {
-			require.Equal(t, 1, applied)
-		} else { // as before v0.16.0
-			require.ErrorIs(t, err, raft.ErrUncertain)
-			require.LessOrEqual(t, applied, 1)
-		}
+		applied, err := s.proposeOvertaken(patience)
+		require.NoError(t, err)
+		require.Equal(t, 1, applied)
 	default:
 		t.Skip("runs only as a process of another test")
 	}

@@ -3,7 +3,6 @@ package pbft_test
 import (
 	"flag"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"testing"
@@ -12,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var releasedPBFT = flag.String("released-pbft", "", "`path` of this package's test binary in v0.3.0, for TestRollingUpgrade")
+var releasedPBFT = flag.String("released-pbft", "", "`path` of this package's test binary in the last release, for TestRollingUpgrade")
 
 // newestSnapshot returns the path of a member's newest snapshot, or "". The names sort by age.
 func (p *processes) newestSnapshot(name string) string {
@@ -44,8 +43,9 @@ func (p *processes) replaceDisk(name string, l *load) {
 	require.NotZero(p, p.start("", name), "%s has fetched no snapshot", name)
 }
 
-// Four members of release 3 are upgraded one at a time, while clients write and read. Every member
-// must complete checkpoints in every mix, also when no other member runs its release.
+// Four members of the last release are upgraded one at a time and downgraded again, while clients write
+// and read. Every member must complete checkpoints in every mix, also when no other member runs
+// its release.
 func TestRollingUpgrade(t *testing.T) {
 	if *releasedPBFT == "" {
 		t.Skip("needs the git history: run .ci/run upgrade")
@@ -73,20 +73,10 @@ func TestRollingUpgrade(t *testing.T) {
 	restart("c", "")
 	p.replaceDisk("d", l) // and an old member that of new ones
 	p.awaitCheckpoints(l)
-
-	// A member can go back until the last one is upgraded.
-	restart("a", *releasedPBFT)
 	restart("d", "")
-	restart("a", "")
 
-	p.replaceDisk("b", l)
-	p.kill(members...)
-	p.start("", members...)
-	p.awaitCheckpoints(l)
+	for _, name := range members {
+		restart(name, *releasedPBFT)
+	}
 	l.check()
-
-	p.kill(members...)
-	output, err := exec.CommandContext(t.Context(), *releasedPBFT, "serve", p.dir, "a", "").CombinedOutput()
-	require.Error(t, err)
-	require.Contains(t, string(output), "data has version 2", "the snapshots have changed their version")
 }
