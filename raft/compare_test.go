@@ -204,7 +204,7 @@ func TestCompareSaysWhyAMemberIsNotCompared(t *testing.T) {
 	}
 	for problem, configure := range map[string]func(*comparedNode){
 		"DisableSnapshots":           func(n *comparedNode) { n.config.DisableSnapshots = true },
-		"release .* before":          filter(func(q *peer.Request) { q.Op = 100 }), // which the node does not know
+		"upgrade the nodes":          filter(func(q *peer.Request) { q.Op = 100 }), // which the node does not know
 		"another group":              filter(func(q *peer.Request) { q.Data[0]++ }),
 		"an error: no node of group": filter(func(q *peer.Request) { q.Group = []byte("unknown") }),
 		"does not answer":            filter(func(*peer.Request) { time.Sleep(3 * time.Second) }),
