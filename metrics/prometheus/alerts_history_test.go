@@ -23,7 +23,7 @@ const (
 	catchingUp
 	leaderless
 	notMember
-	readyOnOldRelease // without parley_raft_ready
+	readyUnprobed // without parley_raft_ready, as in a host with many groups
 )
 
 // A history is half an hour of a service with the nodes 0, 1 and 2.
@@ -64,11 +64,11 @@ var histories = []history{
 	{"three slow rolling restarts", rollingRestarts(2*time.Minute, time.Minute), nil},
 	{"a slow first start", repeated(3, catchingUp, 90*time.Second, time.Hour), nil},
 	{"an election every five minutes", repeated(3, leaderless, scrapeInterval, 5*time.Minute), nil},
-	{"only an old release is ready", func(node int, at time.Duration) nodeState {
+	{"only nodes without the metric are ready", func(node int, at time.Duration) nodeState {
 		if node == 0 && at < 10*time.Minute {
 			return catchingUp
 		}
-		return readyOnOldRelease
+		return readyUnprobed
 	}, nil},
 	{"a node restarts every 75 s", repeated(1, down, 45*time.Second, 75*time.Second), []string{"ParleyNodeRestarts", "ParleyWarningRecurs"}},
 	{"a node restarts every five minutes", repeated(1, down, scrapeInterval, 5*time.Minute), []string{"ParleyNodeRestarts"}},
@@ -101,7 +101,7 @@ func (h history) scrape(node int, at, started time.Duration) map[string]int {
 	set := func(name string, value bool) { values[name+"{"+labels+"}"] = map[bool]int{true: 1}[value] }
 	problem := func(more string) { values["parley_problem{"+labels+", "+more+"}"] = 1 }
 	set("parley_raft_has_leader", state != leaderless && state != notMember)
-	if state != readyOnOldRelease {
+	if state != readyUnprobed {
 		set("parley_raft_ready", state == ready)
 	}
 	switch state {
