@@ -3,6 +3,8 @@ package metrics_test
 import (
 	"context"
 	"errors"
+	"fmt"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -102,6 +104,41 @@ func TestBrokerThatHangsDoesNotStopTheScrape(t *testing.T) {
 		page := text(t, c)
 		require.Contains(t, page, `parley_pubsub_group_up{group="a",name="shop",topic="orders"} 1`)
 		require.Contains(t, page, `parley_pubsub_group_up{group="a",name="shop",topic="hangs"} 0`)
+	})
+}
+
+// A farBroker answers after a round trip of 30 ms, and counts the calls that wait for it.
+type farBroker struct {
+	pubsub.Broker
+	mu            sync.Mutex
+	waiting, most int
+}
+
+func (b *farBroker) Status(ctx context.Context, _, _ string) (pubsub.Status, error) {
+	b.count(1)
+	defer b.count(-1)
+	time.Sleep(30 * time.Millisecond)
+	return pubsub.Status{}, ctx.Err()
+}
+
+func (b *farBroker) count(change int) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.waiting += change
+	b.most = max(b.most, b.waiting)
+}
+
+func TestManyGroupsOfAFarBrokerRaiseNoAlert(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var groups []string
+		for i := range 1100 {
+			groups = append(groups, fmt.Sprint("group-", i))
+		}
+		broker := new(farBroker)
+		series := countSeries(t, metrics.Groups{Broker: broker, Topics: map[string][]string{"orders": groups}})
+		require.Zero(t, series["parley_problem"])
+		require.Equal(t, len(groups), series["parley_pubsub_group_up"])
+		require.Equal(t, 1024, broker.most)
 	})
 }
 
