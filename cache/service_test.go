@@ -42,7 +42,10 @@ const (
 	steadyKeys     = 24
 )
 
-func (n *serviceNode) isReady() bool { return isReady(n.cluster, n.cache, int(n.members.Load())) }
+// isReady is stricter than the probe of the example, and also fails on a node that is cut off alone.
+func (n *serviceNode) isReady() bool {
+	return n.cluster.HasQuorum() && len(n.cache.Stats().Unreachable) <= int(n.members.Load())/2
+}
 
 func (s *service) load(_ context.Context, key string) ([]byte, time.Duration, error) {
 	switch {

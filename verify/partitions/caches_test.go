@@ -26,7 +26,7 @@ func TestCaches(t *testing.T) {
 			n.keepReading(r, db)
 			n.keepWriting(r, db)
 		}
-		r.watchQuorums(clusters, r.pattern)
+		r.watchQuorums(clusters)
 		r.breakLinks()
 
 		r.checkMembersHaveHealed(clusters)
@@ -98,9 +98,7 @@ func (r *run) startCacheNode(place int, db *database) cacheNode {
 	return cacheNode{place, c, cluster}
 }
 
-func (n cacheNode) isReady() bool {
-	return n.cluster.HasQuorum() && len(n.cache.Stats().Unreachable) <= n.cluster.Status().Members/2
-}
+func (n cacheNode) isReady() bool { return n.cluster.CheckReady(context.Background()) == nil }
 
 // keepReading lets the stale reads of a ready node span at most noticeTime.
 func (n cacheNode) keepReading(r *run, db *database) {

@@ -7,8 +7,7 @@
 //
 //   - A node that passes its probe serves writes, reads and leases.
 //   - No lease has two holders.
-//   - A member has no quorum if a node with a quorum has removed it. It may need 10 s to notice that, and
-//     a further minute if it gets no message at all.
+//   - A member has no quorum if a node with a quorum has removed it. It may need 10 s to notice that.
 //   - A ready cache returns nothing that is older than a successful Invalidate on a ready node, apart from
 //     one period of 10 s.
 //   - All heals when the links return.

@@ -31,7 +31,7 @@ func TestServers(t *testing.T) {
 			r.repeat(2*time.Second, func() { r.checkReadyServes(place, s) })
 			r.repeat(time.Second, func() { holders.holdLease(r, place, s.Leases) })
 		}
-		r.watchQuorums(clusters, r.pattern.twoWay())
+		r.watchQuorums(clusters)
 		r.breakLinks()
 
 		r.checkMembersHaveHealed(clusters)
