@@ -126,7 +126,7 @@ func TestOutcomeOfAnEarlierAttemptStaysHidden(t *testing.T) {
 }
 
 func TestReasonForGivingUpIsHiddenOnlyBesideAnOutcome(t *testing.T) {
-	for _, reason := range []error{retry.ErrAttempts, retry.ErrElapsed, retry.ErrRetryAfter, retry.ErrBudget} {
+	for _, reason := range []error{retry.ErrAttempts, retry.ErrElapsed, retry.ErrRetryAfter, retry.ErrBudget, retry.ErrConflict} {
 		for _, cause := range ownCauses(&retry.ExhaustedError{Last: raft.ErrDropped, Cause: reason}) {
 			require.NotErrorIs(t, call(plainCall).cancelWith(cause), reason)
 		}
