@@ -2,7 +2,6 @@ package lb
 
 import (
 	"net/http"
-	"slices"
 	"strings"
 )
 
@@ -51,8 +50,18 @@ func (b *Balancer) redirectTarget(req *http.Request) *backend {
 	if be := b.backends[address]; be != nil { // a server can be listed with both usual ports
 		return be
 	}
-	if i := slices.IndexFunc(b.order, func(be *backend) bool { return isSameHost(be.name, address) }); i >= 0 {
-		return b.order[i]
+	for _, be := range b.order {
+		if isSameHost(withoutFinalDot(be.name), withoutFinalDot(address)) {
+			return be
+		}
 	}
 	return nil
+}
+
+// withoutFinalDot turns an address such as "a.example.:80" into "a.example:80".
+func withoutFinalDot(address string) string {
+	if colon := strings.LastIndexByte(address, ':'); colon > 0 && address[colon-1] == '.' {
+		return address[:colon-1] + address[colon:]
+	}
+	return address
 }
