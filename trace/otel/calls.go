@@ -34,7 +34,7 @@ func Backend[T any](name string, f func(ctx context.Context, backend lb.Backend)
 func OnRetry(ctx context.Context, attempt int, err error, wait time.Duration) {
 	trace.SpanFromContext(ctx).AddEvent("retry", trace.WithAttributes(
 		attribute.Int("failed_attempts", attempt),
-		attribute.String("error", validText(err.Error())),
+		attribute.String("error", errorText(err)),
 		attribute.String("wait", wait.String()),
 	))
 }
@@ -50,7 +50,7 @@ func (g *guard) Acquire(ctx context.Context) (breaker.Permit, error) {
 	permit, err := g.next.Acquire(ctx)
 	span := trace.SpanFromContext(ctx)
 	if err != nil {
-		span.AddEvent("rejected", trace.WithAttributes(attribute.String("error", validText(err.Error()))))
+		span.AddEvent("rejected", trace.WithAttributes(attribute.String("error", errorText(err))))
 	} else if wait := time.Since(start); wait >= time.Millisecond {
 		span.AddEvent("waited", trace.WithAttributes(attribute.String("wait", wait.String())))
 	}

@@ -38,7 +38,8 @@
 // the one given to otel.SetTracerProvider if the parent is remote.
 //
 // A span that fails has the attribute error.type: a transport.Code, "timeout", "rejected", "not_sent",
-// "panic" or "_OTHER".
+// "panic" or "_OTHER". Its status and the events contain the text of the error, without the query of a URL.
+// A handler that returns pubsub.Postpone has not failed, and its span gets the event "postponed".
 //
 // One-way messages of a transport and the events of a pubsub.Bus do not carry the trace.
 package tracing

@@ -3,13 +3,18 @@ package tracing_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/baggage"
+	"go.opentelemetry.io/otel/codes"
+	"go.opentelemetry.io/otel/propagation"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/parley-go/parley/pubsub"
@@ -129,4 +134,26 @@ func TestMessagesGetTheTraceUnlessTheyHaveOne(t *testing.T) {
 	batch := attributes(spans(exporter)["send orders producer"].Attributes)
 	require.Equal(t, "3", batch["messaging.batch.message_count"])
 	require.Equal(t, "parley", batch["messaging.system.name"])
+}
+
+func TestPostponedMessageIsNoError(t *testing.T) {
+	exporter := record(t)
+	headers := propagation.MapCarrier{}
+	propagation.TraceContext{}.Inject(remoteParent(t), headers)
+	postponed := fmt.Errorf("order 7: %w", pubsub.Postpone(errors.New("not paid yet"), time.Minute))
+	handle := tracing.Handler("g", func(context.Context, pubsub.Message) error { return postponed })
+	require.Same(t, postponed, handle(t.Context(), pubsub.Message{Topic: "orders", Headers: headers}))
+	span := spans(exporter)["process orders consumer"]
+	require.Equal(t, codes.Unset, span.Status.Code)
+	require.Len(t, span.Events, 1)
+	require.Equal(t, "postponed", span.Events[0].Name)
+	require.Equal(t, map[string]string{"reason": "order 7: not paid yet"}, attributes(span.Events[0].Attributes))
+}
+
+func TestMessageDoesNotGetTheBaggageOfAnother(t *testing.T) {
+	defer otel.SetTextMapPropagator(otel.GetTextMapPropagator())
+	otel.SetTextMapPropagator(propagation.NewCompositeTextMapPropagator(propagation.TraceContext{}, propagation.Baggage{}))
+	ctx := tracing.MessageContext(t.Context(), pubsub.Message{Headers: map[string]string{"baggage": "user=ann"}})
+	require.Equal(t, "user=ann", baggage.FromContext(ctx).String())
+	require.Empty(t, baggage.FromContext(tracing.MessageContext(ctx, pubsub.Message{})).String())
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"regexp"
 	"strconv"
 	"strings"
 
@@ -45,7 +46,7 @@ func end(ctx context.Context, span trace.Span, err error) {
 	case err != errPanic && callerror.Of(ctx, err) == callerror.Canceled:
 		span.AddEvent("canceled")
 	default:
-		span.SetStatus(codes.Error, validText(err.Error()))
+		span.SetStatus(codes.Error, errorText(err))
 		span.SetAttributes(attribute.String("error.type", errorType(ctx, err)))
 	}
 	span.End()
@@ -79,6 +80,13 @@ func addressAttributes(side, name string) []attribute.KeyValue {
 	}
 	return []attribute.KeyValue{attribute.String(side+".address", name)}
 }
+
+// quotedURL matches a URL with a query or a fragment, quoted as in a url.Error. Its group is the part before them.
+var quotedURL = regexp.MustCompile(`"((?:\w+:/)?/(?:[^"\\?#]|\\.)*)[?#](?:[^"\\]|\\.)*"`)
+
+// errorText returns the text of an error without the queries of its URLs, which can contain secrets. It
+// searches the text, because some errors, such as that of an open breaker, quote another without wrapping it.
+func errorText(err error) string { return quotedURL.ReplaceAllString(validText(err.Error()), `"$1"`) }
 
 // validText replaces invalid UTF-8, which the strings of OTLP must not contain.
 func validText(s string) string { return strings.ToValidUTF8(s, "\uFFFD") }

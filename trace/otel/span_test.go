@@ -3,6 +3,8 @@ package tracing_test
 import (
 	"context"
 	"fmt"
+	"io"
+	"net/url"
 	"strings"
 	"testing"
 
@@ -74,4 +76,26 @@ func TestBaggageWithoutASpanAndFullMetadata(t *testing.T) {
 	full := transport.Metadata{"k": strings.Repeat("x", transport.MaxMetadata-10)}
 	_, err = traced.Call(transport.WithMetadata(remoteParent(t), full), "a", "s", nil)
 	require.NoError(t, err)
+}
+
+func TestSpansHaveNoQueries(t *testing.T) {
+	failed := func(address string) error { return &url.Error{Op: "Get", URL: address, Err: io.EOF} }
+	for want, err := range map[string]error{
+		`Get "https://shop.test/a": EOF`:                 failed(`https://shop.test/a?token="secret"&b=?`),
+		`Get "http://shop.test": EOF`:                    failed("http://shop.test#secret"),
+		`last failure: Get "/a": EOF`:                    fmt.Errorf("last failure: %v", failed("/a?secret")),
+		`Get "http://a/": EOF; Get "http://b/": EOF`:     fmt.Errorf("%w; %w", failed("http://a/?secret"), failed("http://b/?secret")),
+		`Get "http://shop.test/": EOF? No key is "why?"`: fmt.Errorf(`%w? No key is "why?"`, failed("http://shop.test/")),
+	} {
+		t.Run(want, func(t *testing.T) {
+			exporter := record(t)
+			_, _ = tracing.Attempt("fetch", func(ctx context.Context) (int, error) {
+				tracing.OnRetry(ctx, 1, err, 0)
+				return 0, err
+			})(remoteParent(t))
+			span := spans(exporter)["fetch internal"]
+			require.Equal(t, want, span.Status.Description)
+			require.Equal(t, want, attributes(span.Events[0].Attributes)["error"])
+		})
+	}
 }
