@@ -1,6 +1,7 @@
 package stack
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -56,10 +57,11 @@ func (t *tally) percent() float64 { return 100 * float64(t.succeeded.Load()) / f
 // A load begins calls at random times, in random processes, whether or not earlier ones have ended.
 // A quarter of them are writes.
 type load struct {
-	callers []caller
-	random  *rand.Rand
-	idle    chan func()
-	running sync.WaitGroup
+	callers  []caller
+	random   *rand.Rand
+	idle     chan func()
+	running  sync.WaitGroup
+	recovery time.Duration
 }
 
 // A trial is one run of a situation.
@@ -67,11 +69,12 @@ type trial struct {
 	connect          recipe
 	servers, clients int
 	seed             uint64
+	recovery         time.Duration // from the end of the trouble to the calls that count as after it
 }
 
 func (tr trial) newLoad(f *farm) *load {
 	f.random = rand.New(rand.NewPCG(tr.seed, 1))
-	l := &load{random: rand.New(rand.NewPCG(tr.seed, 2)), idle: make(chan func())}
+	l := &load{random: rand.New(rand.NewPCG(tr.seed, 2)), idle: make(chan func()), recovery: cmp.Or(tr.recovery, 2*time.Second)}
 	for range tr.clients {
 		l.callers = append(l.callers, tr.connect(f))
 	}
@@ -120,9 +123,9 @@ func (l *load) finish() {
 	l.running.Wait()
 }
 
-// settle ends the load, and returns the calls from 2 to 12 s after the trouble.
+// settle ends the load, and returns the calls of the 10 s after the time for recovery.
 func (l *load) settle(perSecond float64) *tally {
 	defer l.finish()
-	l.offer(perSecond, 2*time.Second)
+	l.offer(perSecond, l.recovery)
 	return l.offer(perSecond, 10*time.Second)
 }

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc/backoff"
 	"google.golang.org/grpc/credentials/insecure"
 
+	"github.com/parley-go/parley/lb"
 	"github.com/parley-go/parley/lb/grpclb"
 	"github.com/parley-go/parley/retry"
 )
@@ -19,19 +20,20 @@ import (
 
 // A roundRobin sends requests to the servers of a farm in turn.
 type roundRobin struct {
-	farm *farm
-	turn atomic.Uint32
+	farm     *farm
+	backends []lb.Backend
+	turn     atomic.Uint32
 }
 
 func newRoundRobin(f *farm) *roundRobin {
-	r := &roundRobin{farm: f}
+	r := &roundRobin{farm: f, backends: f.backends}
 	r.turn.Store(rand.Uint32N(uint32(len(f.backends))))
 	return r
 }
 
 func (r *roundRobin) RoundTrip(request *http.Request) (*http.Response, error) {
 	sent, url := *request, *request.URL
-	url.Host = r.farm.backends[int(r.turn.Add(1))%len(r.farm.backends)].Name
+	url.Host = r.backends[int(r.turn.Add(1))%len(r.backends)].Name
 	sent.URL = &url
 	return r.farm.RoundTrip(&sent)
 }

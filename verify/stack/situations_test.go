@@ -58,6 +58,7 @@ func shortCalls(percent float64) situation {
 		defer l.finish()
 		l.offer(0.7*f.capacity, time.Second/2)
 		during = l.offer(percent/100*f.capacity, 3*time.Second)
+		l.offer(0.7*f.capacity, tr.recovery)
 		return during, l.offer(0.7*f.capacity, 2*time.Second)
 	}}
 }
@@ -89,7 +90,7 @@ func quiet(e extent, what fault) situation {
 		rate := float64(min(tr.clients, 15))
 		l.offer(rate, 30*time.Second)
 		during = l.duringFault(f, e, what, rate, 5*time.Minute)
-		l.offer(rate, 2*time.Second)
+		l.offer(rate, l.recovery)
 		return during, l.offer(rate, 30*time.Second) // 10 s would have too few calls
 	}}
 }

@@ -22,9 +22,11 @@
 // timeouts and retries, through overloads and faults of modelled servers. A snippet may serve at most 5
 // points less of the calls, during the trouble and after it, except in the cells of knownMisses.
 //
-// TestDefaultEjectionSuitsZonesAndBackups runs the snippets for HTTP with zones and with backups, once with
-// their short ejection and once with the default. The default may serve at most 5 points less, except in the
-// cells of defaultMisses.
+// TestZonesAndBackupsKeepUpWithRoundRobin does the same for the snippets for HTTP with zones and with backups.
+//
+// Both use the defaults of lb, breaker and retry.Budget, with busy and with quiet clients. No cell may stay
+// down: one that is over 5 points below round robin soon after the trouble must have caught up 40 s later.
+// The flag -seed gives other calls.
 package stack
 
 import (
