@@ -12,9 +12,15 @@ import (
 
 // This file has the problems of calls to other services.
 
-// maxIdle is how long a problem of calls lasts after the open time or the ejection if no further call
-// comes. Only a call can end those states, and a server that has been replaced never gets one.
-const maxIdle = 10 * time.Minute
+// Only a call can close a breaker or end an ejection, and a server that has been replaced never gets one.
+// So these problems end if no further call comes.
+const (
+	// maxIdle is well below the wait of the alert ParleyCallsFail, so that a short fault fires no alert in a
+	// client that goes idle. It is above the five minutes between the calls of many periodic jobs.
+	maxIdle = 6 * time.Minute
+	// maxIdleInPanicMode is the same for ParleyNoBackends, if ejections alone have caused that mode.
+	maxIdleInPanicMode = time.Minute
+)
 
 // Breaker returns the problems of a breaker.
 func Breaker(s breaker.Stats) []Problem {
@@ -51,16 +57,19 @@ func KeyedBreaker(open []string) []Problem {
 // Balancer returns the problems of a balancer.
 func Balancer(s lb.Stats, backends iter.Seq[lb.Status]) (problems []Problem) {
 	names := map[lb.State][]string{}
-	outdated := false // s still counts ejections that the next call will end
+	var idle time.Duration // of the ejections that s counts, although the next call may end them
 	for b := range backends {
-		if b.IdleFor >= maxIdle {
-			outdated = true
-		} else {
+		if b.State == lb.Ejected {
+			idle = max(idle, b.IdleFor)
+		} else if b.IdleFor > 0 {
+			b.State = lb.Ejected // it waits for its probe, and the problem must not come and go with each pause
+		}
+		if b.IdleFor < maxIdle {
 			names[b.State] = append(names[b.State], b.Name)
 		}
 	}
 	switch {
-	case outdated:
+	case idle >= maxIdle, idle >= maxIdleInPanicMode && len(names[lb.Unhealthy]) == 0:
 	case s.InUse == 0:
 		problems = append(problems, Problem{Kind: NoBackends, Text: "no backend can get calls"})
 	case s.PanicMode:
@@ -70,7 +79,8 @@ func Balancer(s lb.Stats, backends iter.Seq[lb.Status]) (problems []Problem) {
 		problems = append(problems, Problem{Kind: BackendsUnhealthy, Text: "backends that fail their health checks: " + adminapi.Names(list)})
 	}
 	if list := names[lb.Ejected]; len(list) > 0 {
-		problems = append(problems, Problem{Kind: BackendsUnhealthy, Text: "backends that are ejected after failed calls: " + adminapi.Names(list)})
+		// With Nodes, an alert waits for each backend, so the ejections of a long rollout do not add up.
+		problems = append(problems, Problem{Kind: BackendsUnhealthy, Nodes: list, Text: "backends that are ejected after failed calls: " + adminapi.Names(list)})
 	}
 	return problems
 }

@@ -88,7 +88,7 @@ func TestKeyWithoutCallsIsNoProblem(t *testing.T) {
 		c := metrics.New()
 		require.NoError(t, c.Add("shop", k))
 		require.Error(t, breaker.Run(t.Context(), k.Get("old"), func(context.Context) error { return io.EOF }))
-		time.Sleep(10 * time.Minute)
+		time.Sleep(6 * time.Minute)
 		require.Contains(t, text(t, c), `kind="breaker_open"`)
 		time.Sleep(time.Minute)
 		page := text(t, c)
