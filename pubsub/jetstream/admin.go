@@ -1,6 +1,7 @@
 package jetstream
 
-// This file has the methods with which operators inspect and change groups.
+// This file has the methods with which operators inspect and change groups. Only a method that
+// changes a group of format 1 converts it, because monitoring needs no right to write.
 
 import (
 	"context"
@@ -37,8 +38,8 @@ func (b *Broker) Status(ctx context.Context, topic, group string) (status pubsub
 	return r.status, err
 }
 
-// MoveGroup makes a group continue at a position. See [pubsub.Admin]. It upgrades a group of
-// v0.2.0, and returns ErrUnavailable while consumers use that format.
+// MoveGroup makes a group continue at a position. See [pubsub.Admin]. Like all calls that change a
+// group, it converts a group of v0.2.0, and returns ErrUnavailable while consumers use that format.
 func (b *Broker) MoveGroup(ctx context.Context, topic, group string, to pubsub.Position) (err error) {
 	defer addCause(ctx, &err)
 	if _, err := (pubsub.Group{Name: group, Start: to}).WithDefaults(); err != nil {
@@ -56,13 +57,8 @@ func (b *Broker) MoveGroup(ctx context.Context, topic, group string, to pubsub.P
 	if err != nil {
 		return err
 	}
-	if g.isPartitioned() {
-		if b.config.DisableGroupUpgrade {
-			return fmt.Errorf("%w: MoveGroup must upgrade group %q, but Config.DisableGroupUpgrade is set", pubsub.ErrInvalid, group)
-		}
-		if err := g.upgrade(ctx); err != nil {
-			return err
-		}
+	if err := g.upgrade(ctx); err != nil {
+		return err
 	}
 	_, err = g.ask(ctx, &request{op: opMove, from: offset})
 	return err
@@ -102,18 +98,15 @@ func (b *Broker) DeadLetters(ctx context.Context, topic, groupName string) iter.
 // removeLetter redelivers or discards a dead letter.
 func (g *storedGroup) removeLetter(ctx context.Context, op op, offset pubsub.Offset, number uint64) (err error) {
 	defer addCause(ctx, &err)
-	g, err = g.reload(ctx)
-	switch {
-	case err != nil:
+	if g, err = g.reload(ctx); err != nil {
 		return err
-	case g.isPartitioned() && op == opRedeliver:
-		return g.redeliverPartitioned(ctx, number)
-	case g.isPartitioned():
-		return g.purge(ctx, offset, number)
+	}
+	if err := g.upgrade(ctx); err != nil {
+		return err
 	}
 	r, err := g.ask(ctx, &request{op: op, from: number, end: number + 1})
 	if err == nil && r.count == 0 {
-		return removedError(offset)
+		return fmt.Errorf("%w: the dead letter with offset %d was removed before", pubsub.ErrNotFound, offset)
 	}
 	return err
 }
@@ -135,14 +128,13 @@ func (b *Broker) removeLetters(ctx context.Context, op op, topic, group string) 
 	if err != nil {
 		return 0, err
 	}
-	defer g.join().leave()
-	remove := g.ask
-	if g.isPartitioned() {
-		remove = g.removePartitionedLetter
+	if err := g.upgrade(ctx); err != nil {
+		return 0, err
 	}
+	defer g.join().leave()
 	for next, end := uint64(1), g.info.State.LastSeq+1; next < end && err == nil; {
 		var r response
-		r, err = remove(ctx, &request{op: op, from: next, end: end})
+		r, err = g.ask(ctx, &request{op: op, from: next, end: end})
 		next, count = r.next, count+r.count
 	}
 	return count, err

@@ -11,8 +11,8 @@ import (
 	"github.com/parley-go/parley/pubsub/jetstream"
 )
 
-// A versionRaiser raises the version of requests with Fair from 2 to 3. An owner then treats them as
-// v0.9.0 treats version 2.
+// A versionRaiser raises the version of requests with Fair from 2 to 3. An owner then refuses
+// them, as one that does not know Fair refuses version 2.
 type versionRaiser struct {
 	net.Conn
 	server *testServer
@@ -40,16 +40,4 @@ func TestOwnerOfAnEarlierReleaseRefusesFair(t *testing.T) {
 	err := receive(t, consume(t, newer, pubsub.Group{Fair: true}, succeed))
 	require.ErrorIs(t, err, pubsub.ErrNewerFormat)
 	require.ErrorContains(t, err, "Group.Fair")
-}
-
-func TestGroupInTheFormatOfRelease2RefusesFair(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, &testServer{})
-	keeper, _ := connect(t, jetstream.Config{DisableGroupUpgrade: true}, s)
-	appendMany(t, keeper, 1, nil)
-	err := receive(t, consume(t, keeper, pubsub.Group{Fair: true}, succeed))
-	require.ErrorIs(t, err, pubsub.ErrNewerFormat)
-	require.ErrorContains(t, err, "Group.Fair")
-	upgrader, _ := connect(t, jetstream.Config{}, s)
-	require.EqualValues(t, 1, receive(t, consumeAll(t, upgrader, pubsub.Group{Fair: true})).Offset)
 }

@@ -2,8 +2,8 @@ package jetstream
 
 // This file converts a group from format 1 to format 2, in steps that are safe to repeat:
 //
-//  1. One update of the stream changes its format and its subjects. Release 2 can no longer join
-//     the group or move a dead letter.
+//  1. One update of the stream changes its format and its subjects. After that, no consumer can
+//     join the group in format 1, or move a dead letter in that format.
 //  2. The first owner computes the state from the JetStream consumers, and writes a snapshot.
 //  3. Only then the owner deletes those consumers. The dead letters stay where they are.
 
@@ -12,88 +12,84 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/nats-io/nats.go"
 	js "github.com/nats-io/nats.go/jetstream"
 
-	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/pubsub/internal/group"
 )
 
-// Consumers that need format 1 subscribe to all events of their group. So the server can tell
+// probePartitioned is an event that each consumer in format 1 subscribes to. So the server can tell
 // whether any of them is connected.
-const (
-	probeOld         = "old"         // reaches only those
-	probePartitioned = "partitioned" // also reaches the consumers that work beside them
-)
+const probePartitioned = "partitioned"
 
-// hasSubscribers returns false if the server confirms that an event reaches no client.
-func (g *storedGroup) hasSubscribers(ctx context.Context, event string) (bool, error) {
-	_, err := g.broker.inbox.roundTrip(ctx, g.broker.config.Timeout/16, hasNoResponders, &nats.Msg{Subject: g.wakeSubject(event)})
-	return err != nil, ignore(errNoReply, err)
-}
+var errRecentlyUsed = fmt.Errorf("%w: a consumer in the format of v0.2.0 may be reconnecting", ErrUnavailable)
 
-// waitForOldConsumers returns when ctx ends or no consumer needs format 1. It checks several
-// times, because such a consumer may be reconnecting.
-func (g *storedGroup) waitForOldConsumers(ctx context.Context) {
-	const checks = 5
-	for absent := 0; absent < checks && g.broker.checkRunning(ctx) == nil; {
-		g.broker.sleep(ctx, g.broker.config.PollInterval, nil)
-		absent++
-		if present, _ := g.hasSubscribers(ctx, probeOld); present {
-			absent = 0
-		}
-	}
-}
-
-// upgrade makes the first step.
-func (g *storedGroup) upgrade(ctx context.Context) error {
-	if present, err := g.hasSubscribers(ctx, probePartitioned); present {
-		return cmp.Or(err, fmt.Errorf("%w: consumers of group %q still use the format of v0.2.0", ErrUnavailable, g.name))
-	}
-	metadata := maps.Clone(g.info.Config.Metadata)
-	metadata[metaFormat], metadata[metaUpgraded] = groupFormat, partitionedFormat
-	return g.update(ctx, fields{"metadata": metadata, "subjects": g.subjects(), "allow_direct": true, "discard": js.DiscardNew})
-}
-
-// consumeUntilUpgraded consumes in format 1 for as long as necessary, and returns the group in format 2.
-func (g *storedGroup) consumeUntilUpgraded(ctx context.Context, config pubsub.Group, handle pubsub.Handler) (*storedGroup, error) {
-	for g.isPartitioned() {
-		failure := g.consumeOrUpgrade(ctx, config, handle)
-		current, err := whenAvailable(ctx, g.broker, func() (*storedGroup, error) { return g.reload(ctx) })
-		if err != nil {
-			return nil, err
-		}
-		if g = current; g.isPartitioned() && failure != nil {
-			if !errors.Is(failure, ErrUnavailable) {
-				return nil, failure
-			}
-			config.Logger.WarnContext(ctx, "jetstream: waiting to join the group", "error", failure)
-			g.broker.sleep(ctx, g.broker.config.PollInterval, nil)
-		}
-	}
-	return g, nil
-}
-
-func (g *storedGroup) consumeOrUpgrade(ctx context.Context, config pubsub.Group, handle pubsub.Handler) error {
-	if g.broker.config.DisableGroupUpgrade {
-		return g.consumePartitions(ctx, config, handle, false)
-	}
-	present, err := g.hasSubscribers(ctx, probeOld)
-	if err == nil && present {
-		config.Logger.WarnContext(ctx, "jetstream: the group keeps the format of v0.2.0 while a subject has subscribers", "subject", g.wakeSubject(probeOld))
-		return g.consumePartitions(ctx, config, handle, true)
-	}
-	if err == nil {
-		err = g.upgrade(ctx)
-	}
-	if errors.Is(err, nats.ErrPermissionViolation) {
-		config.Logger.WarnContext(ctx, "jetstream: the group keeps the format of v0.2.0", "error", err)
-		return g.consumePartitions(ctx, config, handle, false)
+// checkUnused returns nil if the server confirms that no consumer in format 1 is connected.
+func (g *storedGroup) checkUnused(ctx context.Context) error {
+	probe := &nats.Msg{Subject: g.wakeSubject(probePartitioned)}
+	_, err := g.broker.inbox.roundTrip(ctx, g.broker.config.Timeout/16, hasNoResponders, probe)
+	if errors.Is(err, errNoReply) {
+		return fmt.Errorf("%w: group %q cannot be converted from the format of v0.2.0 until its consumers in that format "+
+			"and all other subscribers of %s have stopped", ErrUnavailable, g.name, probe.Subject)
 	}
 	return err
+}
+
+// changeFormat makes the first step.
+func (g *storedGroup) changeFormat(ctx context.Context) error {
+	metadata := maps.Clone(g.info.Config.Metadata)
+	metadata[metaFormat], metadata[metaUpgraded] = groupFormat, partitionedFormat
+	err := g.update(ctx, fields{"metadata": metadata, "subjects": g.subjects(), "allow_direct": true, "discard": js.DiscardNew})
+	if err != nil {
+		return fmt.Errorf("converting group %q from the format of v0.2.0: %w", g.name, err)
+	}
+	return nil
+}
+
+// upgrade makes the first step if the group has format 1. It returns ErrUnavailable while a
+// consumer uses that format.
+func (g *storedGroup) upgrade(ctx context.Context) error {
+	if !g.isPartitioned() {
+		return nil
+	}
+	if err := g.checkUnused(ctx); err != nil {
+		return err
+	}
+	return g.changeFormat(ctx)
+}
+
+// upgradeWhenUnused is like upgrade, but waits for the consumers in format 1, and returns the group
+// in format 2. After it has seen such a consumer or an outage, it waits some more polls, because
+// the consumer may be reconnecting.
+func (g *storedGroup) upgradeWhenUnused(ctx context.Context, logger *slog.Logger) (_ *storedGroup, err error) {
+	reconnectTime := 5 * min(g.broker.config.PollInterval, time.Second)
+	var failed, warned time.Time
+	attempt := func() (*storedGroup, error) {
+		current, err := g.reload(ctx)
+		if err == nil && current.isPartitioned() {
+			if err = current.checkUnused(ctx); err == nil && time.Since(failed) < reconnectTime {
+				return nil, errRecentlyUsed
+			} else if err == nil {
+				err = current.changeFormat(ctx)
+			}
+		}
+		if errors.Is(err, ErrUnavailable) {
+			if failed = time.Now(); failed.Sub(warned) >= time.Minute {
+				logger.WarnContext(ctx, "jetstream: waiting to convert the group", "error", err)
+				warned = failed
+			}
+		}
+		return current, err
+	}
+	for err == nil && g.isPartitioned() { // the attempt after the change loads the new format
+		g, err = whenAvailable(ctx, g.broker, attempt)
+	}
+	return g, err
 }
 
 // importPartitions computes the state of a group of format 1.
@@ -141,7 +137,7 @@ func (p *progress) holdIfPending(offset uint64, c *js.ConsumerInfo) {
 	}
 }
 
-// firstUnsettled also looks at the subjects that have no consumer, whose messages release 2 never delivered.
+// firstUnsettled also looks at the subjects that have no consumer, whose messages format 1 never delivered.
 func (p *progress) firstUnsettled(ctx context.Context, consumers map[string]*js.ConsumerInfo) (uint64, error) {
 	var info js.StreamInfo
 	if err := p.broker.queryLeader(ctx, "STREAM.INFO."+p.messages.name, fields{"subjects_filter": ">"}, &info); err != nil {

@@ -120,10 +120,6 @@ func (b *Broker) openGroup(ctx context.Context, topic string, group pubsub.Group
 			metaTopicID: topicInfo.Config.Metadata[metaTopicID], metaID: g.id, metaStart: fmt.Sprint(start),
 		},
 	}
-	if b.config.DisableGroupUpgrade {
-		config.Metadata[metaFormat], config.Subjects = partitionedFormat, []string{g.subject(">")}
-		config.RePublish = &js.RePublish{Source: g.subject(redelivered, ">"), Destination: g.wakeSubject(">"), HeadersOnly: true}
-	}
 	info, err := b.openStream(ctx, config)
 	if errors.Is(err, errMaxBytesRequired) {
 		config.MaxBytes = min(max(topicInfo.Config.MaxBytes, minGroupBytes), maxGroupBytes)
@@ -197,11 +193,8 @@ func (g *storedGroup) delete(ctx context.Context) error {
 	return g.broker.call(ctx, "STREAM.DELETE."+g.stream, nil, nil)
 }
 
-// The events that the consumers of a group are told about.
-const (
-	eventDeleted = "deleted" // the group was deleted
-	eventLeft    = "left"    // a consumer of format 1 has stopped
-)
+// eventDeleted tells the owner of a group that the group was deleted.
+const eventDeleted = "deleted"
 
 func (g *storedGroup) announce(event string) {
 	_ = g.broker.conn.Publish(g.wakeSubject(event), nil) // consumers also poll

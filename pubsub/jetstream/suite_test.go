@@ -69,12 +69,3 @@ func TestSuiteWithFair(t *testing.T) {
 	t.Parallel()
 	runSpreadSuite(t, jetstream.Config{}, startServer(t, &testServer{settings: largePayload}), true)
 }
-
-func TestSuiteInTheFormatOfRelease2(t *testing.T) {
-	t.Parallel()
-	s := startServer(t, &testServer{settings: largePayload})
-	pubsubtest.TestBroker(t, pubsubtest.Config{Partitioned: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
-		broker, _ := connect(t, jetstream.Config{Prefix: fmt.Sprint(xxhash.Sum64String(dir)), Partitions: 8, DisableGroupUpgrade: true}, s)
-		return struct{ pubsub.Broker }{broker}, broker.Close
-	}})
-}

@@ -56,7 +56,8 @@ func TestBinaryFormats(t *testing.T) {
 	fmt.Fprintf(&text, "errors %q\n", errorKinds[1:])
 	fmt.Fprintln(&text, "keys", keyHash(""), keyHash("ada"))
 	g := storedGroup{broker: &Broker{config: Config{Prefix: "a.B"}}, id: "ID"}
-	fmt.Fprintln(&text, "names", g.broker.groupStream("c", "d"), g.ownerSubject(100), g.wakeSubject(eventDeleted), eventLeft, probeOld, probePartitioned, metaUpgraded)
+	// Only consumers in format 1 use the events "left" and "old".
+	fmt.Fprintln(&text, "names", g.broker.groupStream("c", "d"), g.ownerSubject(100), g.wakeSubject(eventDeleted), "left", "old", probePartitioned, metaUpgraded)
 	want, err := os.ReadFile("testdata/release3/binary.txt")
 	require.NoError(t, err)
 	require.Equal(t, string(want), text.String())

@@ -4,7 +4,6 @@ package header
 
 import (
 	"errors"
-	"fmt"
 	"net/url"
 	"strconv"
 	"strings"
@@ -51,22 +50,8 @@ func EncodeMessage(key string, headers []pubsub.Header) string {
 	return hideReserved(values.Encode())
 }
 
-// EncodeDeadLetter encodes a dead letter. It cuts the reason to pubsub.MaxReason bytes.
-func EncodeDeadLetter(d pubsub.DeadLetter) string {
-	values := url.Values{
-		"key":      {d.Key},
-		"offset":   {fmt.Sprint(d.Offset)},
-		"time":     {fmt.Sprint(d.Time.UnixNano())},
-		"delivery": {fmt.Sprint(d.Delivery)},
-		"reason":   {d.Reason[:min(len(d.Reason), pubsub.MaxReason)]},
-	}
-	for name, value := range d.Headers {
-		values.Set("h."+name, value)
-	}
-	return hideReserved(values.Encode())
-}
-
 // Decode sets the fields of d that text contains. After an error, d has those that could be read.
+// Only the dead letters of a group of format 1 have an offset, a time, a delivery and a reason.
 func Decode(text string, d *pubsub.DeadLetter) error {
 	if key, ok := strings.CutPrefix(text, "key="); ok && !strings.ContainsAny(key, "&;%+") {
 		d.Key = key
