@@ -20,7 +20,7 @@ func TestCopiesOfARequestStartEachMessageOnce(t *testing.T) {
 			var copies, handled atomic.Int64
 			exchange := func(_ context.Context, q *Request) (Response[int], error) {
 				time.Sleep(2 * nearRoundTrip)
-				r := Response[int]{KnowsPending: true, PendingSizes: slices.Repeat([]int{1}, len(q.Pending))}
+				r := Response[int]{PendingSizes: slices.Repeat([]int{1}, len(q.Pending))}
 				switch {
 				case q.Number == 1:
 					r.Bytes = PageBytes // opens the window to two pages

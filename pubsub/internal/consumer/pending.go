@@ -126,7 +126,7 @@ func hasLostLeaseInTransit(request uint64, reports []group.Report, lost []group.
 func (c *consumer[M]) giveUpPending(ctx context.Context) {
 	c.removePending(func(x *call[M]) bool {
 		switch now := time.Now(); {
-		case ctx.Err() != nil || !c.knowsPending:
+		case ctx.Err() != nil:
 		case !now.Before(x.expires):
 			c.window.shrink(x.Room)
 		case x.missingBytes > 0 && !now.Before(x.lostAt):
