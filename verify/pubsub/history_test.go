@@ -3,6 +3,7 @@ package pubsub_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"testing"
@@ -64,6 +65,14 @@ func (h *history) add(e event) {
 	case h.changed <- struct{}{}:
 	default:
 	}
+}
+
+// addLine adds an event that a child has printed.
+func (h *history) addLine(line string) {
+	var e event
+	_, err := fmt.Sscan(line, &e.kind, &e.offset, &e.key, &e.id)
+	assert.NoError(h.t, err, line)
+	h.add(e)
 }
 
 func (h *history) acknowledgedJSON() string {
