@@ -79,7 +79,7 @@ step_long() {
 	go test -count=1 -timeout 1h ./lb -run '^TestFailover' -exhaustive
 	go test -count=1 -timeout 1h ./pubsub -run '^TestRefusedAppendCostsTheSame' -pubsub.backlog 1000000
 	go test -count=1 -timeout 1h ./pubsub/internal/group -run '^TestNeedsBefore' -group.backlog 1000000
-	go -C pubsub/jetstream test -count=1 -timeout 1h -parallel 8 . -faults 500 -oldgroups
+	go -C pubsub/jetstream test -count=1 -timeout 1h -parallel 8 . -faults 500
 	search_kafka
 	need redis-server redis-server
 	go -C examples test -count=1 ./kv -run AsInRedis -patterns 20000 -inline 20000
