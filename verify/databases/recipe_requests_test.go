@@ -67,3 +67,24 @@ func deduplicate(url string, next http.Handler) (http.Handler, *postgres.Store, 
 	}
 	return once.Middleware(next), store, nil
 }
+
+// handleFee is not safe to repeat, so it allows a retry only if it has not tried to commit.
+func (db database) handleFee(w http.ResponseWriter, r *http.Request) {
+	commits := false
+	err := db.transact(r.Context(), pgx.ReadCommitted, func(tx pgx.Tx) error {
+		_, err := tx.Exec(r.Context(), `UPDATE accounts SET balance = balance - 1 WHERE id = $1`, userID(r))
+		commits = err == nil
+		return err
+	})
+	switch {
+	case err == nil:
+		w.WriteHeader(http.StatusCreated)
+	case errors.Is(err, errRefused):
+		http.Error(w, "the account is empty", http.StatusPaymentRequired)
+	case commits && !errors.Is(err, errConflict):
+		http.Error(w, "the fee may have been charged", http.StatusServiceUnavailable)
+	default:
+		w.Header().Set("Retry-After", "1")
+		http.Error(w, "nothing was charged", http.StatusServiceUnavailable)
+	}
+}

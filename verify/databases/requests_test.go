@@ -4,11 +4,13 @@ package databases
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -24,6 +26,7 @@ func TestRepeatedRequestsTakeEffectOnce(t *testing.T) {
 		"unknown result": testUnknownResult,
 		"bad requests":   testBadRequests,
 		"with a Store":   testStore,
+		"lost commit":    testLostCommitBehindAStore,
 	})
 }
 
@@ -82,19 +85,104 @@ func testBadRequests(t *testing.T, f fixture) {
 
 func userID(*http.Request) string { return "alice" }
 
+// startReplica serves handleFee behind a Deduplicator whose Store is at url.
+func (f fixture) startReplica(t *testing.T, url string) http.Handler {
+	replica, store, err := deduplicate(url, http.HandlerFunc(f.handleFee))
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, store.Close()) })
+	return replica
+}
+
+func postFee(ctx context.Context, replica http.Handler, key string) (status int) {
+	request := httptest.NewRequestWithContext(ctx, http.MethodPost, "/", nil)
+	request.Header.Set(retry.KeyHeader, key)
+	response := httptest.NewRecorder()
+	replica.ServeHTTP(response, request)
+	return response.Code
+}
+
 func testStore(t *testing.T, f fixture) {
 	pgtest.Exec(t, f.url, postgres.Schema)
-	f.proxy.LoseAnswer("UPDATE 1")
-	notIdempotent := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { pgtest.Exec(t, f.url, debit, "alice") })
+	proxy := f.server.StartProxy(t, f.url)
+	proxy.LoseAnswer("UPDATE 1")
 	for range 2 {
-		replica, store, err := deduplicate(f.proxy.URL, notIdempotent)
-		require.NoError(t, err)
-		request := httptest.NewRequest(http.MethodPost, "/", nil)
-		request.Header.Set(retry.KeyHeader, "key")
-		response := httptest.NewRecorder()
-		replica.ServeHTTP(response, request)
-		require.Equal(t, http.StatusOK, response.Code)
-		require.NoError(t, store.Close())
+		require.Equal(t, http.StatusCreated, postFee(t.Context(), f.startReplica(t, proxy.URL), "key"))
 	}
 	require.Equal(t, 1, f.debited(t))
+}
+
+func testLostCommitBehindAStore(t *testing.T, f fixture) {
+	pgtest.Exec(t, f.url, postgres.Schema)
+	replica := f.startReplica(t, f.url)
+	f.proxy.LoseAnswer("COMMIT")
+	require.Equal(t, http.StatusServiceUnavailable, postFee(t.Context(), replica, "key"))
+	require.Equal(t, http.StatusConflict, postFee(t.Context(), replica, "key"))
+	require.Equal(t, 1, f.debited(t))
+}
+
+var stall = flag.Duration("stall", 600*time.Millisecond, "how long the database stalls; each request has a third of that")
+
+// A lock stalls the handlers, and then the whole server freezes with the Store. So no request has
+// begun to commit, and all have claimed their keys.
+func TestStallUsesUpNoKey(t *testing.T) {
+	t.Parallel()
+	const fees = 20
+	f := newFixture(t, pgtest.Start(t))
+	pgtest.Exec(t, f.url, postgres.Schema)
+	replica := f.startReplica(t, f.url)
+	lock, err := connect(t, f.url).Begin(t.Context())
+	require.NoError(t, err)
+	defer lock.Rollback(t.Context())
+	_, err = lock.Exec(t.Context(), `LOCK accounts`)
+	require.NoError(t, err)
+
+	var clients sync.WaitGroup
+	for key := range fees {
+		clients.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), *stall/3)
+			defer cancel()
+			assert.Equal(t, http.StatusServiceUnavailable, postFee(ctx, replica, fmt.Sprint(key)))
+		})
+	}
+	time.Sleep(*stall / 10)
+	f.server.Freeze(t)
+	time.Sleep(*stall)
+	f.server.Thaw()
+	clients.Wait()
+	require.NoError(t, lock.Rollback(t.Context()))
+	pgtest.Await(t, f.url, `SELECT count(*) = 0 FROM parley_idempotency WHERE expires > now()`)
+
+	f.database = connect(t, f.url) // with a breaker that is closed
+	replica = f.startReplica(t, f.url)
+	for key := range 2 * fees {
+		require.Equal(t, http.StatusCreated, postFee(t.Context(), replica, fmt.Sprint(key%fees)))
+	}
+	require.Equal(t, fees, f.debited(t))
+}
+
+func TestStallDebitsOnceWithAUniqueKey(t *testing.T) {
+	t.Parallel()
+	const payments = 20
+	f := newFixture(t, pgtest.Start(t))
+	_, err := f.pay(t.Context(), "alice", "0", 1)
+	require.NoError(t, err)
+	var clients sync.WaitGroup
+	for key := range payments {
+		clients.Go(func() {
+			ctx, cancel := context.WithTimeout(t.Context(), *stall/3)
+			defer cancel()
+			_, _ = f.pay(ctx, "alice", fmt.Sprint(key), 1) // the stall meets each one at another step
+		})
+	}
+	f.server.Freeze(t)
+	time.Sleep(*stall)
+	f.server.Thaw()
+	clients.Wait()
+
+	db := connect(t, f.url) // with a breaker that is closed
+	for key := range payments {
+		_, err := db.pay(t.Context(), "alice", fmt.Sprint(key), 1)
+		require.NoError(t, err)
+	}
+	require.Equal(t, payments, f.debited(t))
 }

@@ -55,7 +55,9 @@ func (c comparison[M, H]) run(t *testing.T) {
 			for _, handler := range slices.Sorted(maps.Keys(c.handlers)) {
 				for _, m := range modes {
 					t.Run(neighbour+"/"+side+"/"+handler+"/"+m.name, func(t *testing.T) {
-						c.runRow(t, s, c.neighbours[neighbour], side, c.handlers[handler], m)
+						// The writer of middleware.Timeout in echo v4 panics in Flush.
+						panics := handler == "panic" || strings.Contains(t.Name(), "Echo4/timeout/outside/events/")
+						c.runRow(t, s, c.neighbours[neighbour], side, c.handlers[handler], panics, m)
 					})
 				}
 			}
@@ -63,7 +65,7 @@ func (c comparison[M, H]) run(t *testing.T) {
 	}
 }
 
-func (c comparison[M, H]) runRow(t *testing.T, s *server, neighbour func() M, side string, handler H, m mode) {
+func (c comparison[M, H]) runRow(t *testing.T, s *server, neighbour func() M, side string, handler H, panics bool, m mode) {
 	layers := []M{neighbour()}
 	for _, wrapped := range m.wrapped {
 		layers = append(layers, c.wrap(wrapped))
@@ -81,6 +83,10 @@ func (c comparison[M, H]) runRow(t *testing.T, s *server, neighbour func() M, si
 		}
 		got := s.observe(t, m.method, with, &logged)
 		if m.name == "replay" && request == "second" {
+			if panics {
+				require.Equal(t, "409 Conflict", got["status"])
+				return
+			}
 			got["log"] = want["log"] // no handler has run
 		}
 		checkSame(t, request, want, got)

@@ -37,13 +37,25 @@ func withWaitingDuplicate(t *testing.T, routers []router, check func(t *testing.
 	}
 }
 
+// runsForTwoRequests returns how often the handler must run behind a Deduplicator.
+func runsForTwoRequests(s *service) int64 {
+	if s.handler.refuses {
+		return 2
+	}
+	return 1
+}
+
 func runInVirtualTime(t *testing.T, name string, test func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, test) })
 }
 
 func TestWaitingDuplicateGetsTheFirstResponse(t *testing.T) {
 	withWaitingDuplicate(t, routers, func(t *testing.T, s *service, first, second response) {
-		require.Equal(t, first, second)
+		if leavesOutcomeUnknown(s) {
+			require.Equal(t, 409, second.status)
+		} else {
+			require.Equal(t, first, second)
+		}
 		require.Equal(t, runsForTwoRequests(s), s.runs.Load())
 	})
 }

@@ -70,6 +70,28 @@ func TestKillsRestartsAndLostAnswers(t *testing.T) {
 	s.checkBooks()
 }
 
+func TestDatabaseThatStallsFor15Seconds(t *testing.T) {
+	needLong(t)
+	const orders = 200
+	charged := make(chan struct{}, orders)
+	s := startShop(t, 2, &provider{afterCharge: func(*http.Request, int) {
+		select {
+		case charged <- struct{}{}:
+		default:
+		}
+	}})
+	var customers sync.WaitGroup
+	customers.Go(func() { s.orderAll(0, orders) })
+	for range 20 {
+		awaitCharge(t, charged)
+	}
+	s.db.Freeze(t)
+	sleep(t, 15*time.Second)
+	s.db.Thaw()
+	customers.Wait()
+	s.checkBooks()
+}
+
 // Random kills rarely hit this moment, so a lock holds the relay there.
 func TestCrashBetweenBookingAndDeletingEvents(t *testing.T) {
 	t.Parallel()

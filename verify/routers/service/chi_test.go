@@ -18,7 +18,7 @@ func chiRouter(s *service) http.Handler {
 	api.Post("/api/payments", func(w http.ResponseWriter, r *http.Request) {
 		receipt, err := s.charge(r.Context(), r.FormValue("card"))
 		if err != nil {
-			http.Error(w, "the payment has failed", statusOf(err))
+			http.Error(w, "the payment has failed", statusOf(err, w.Header()))
 			return
 		}
 		w.WriteHeader(http.StatusCreated)

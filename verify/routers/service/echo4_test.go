@@ -19,7 +19,7 @@ func echo4Router(s *service) http.Handler {
 	api.POST("/payments", func(c echo.Context) error {
 		receipt, err := s.charge(c.Request().Context(), c.FormValue("card"))
 		if err != nil {
-			return echo.NewHTTPError(statusOf(err), "the payment has failed")
+			return echo.NewHTTPError(statusOf(err, c.Response().Header()), "the payment has failed")
 		}
 		return c.String(http.StatusCreated, receipt)
 	})

@@ -18,7 +18,7 @@ func ginRouter(s *service) http.Handler {
 	api.POST("/payments", func(c *gin.Context) {
 		receipt, err := s.charge(c.Request.Context(), c.PostForm("card"))
 		if err != nil {
-			c.String(statusOf(err), "the payment has failed")
+			c.String(statusOf(err, c.Writer.Header()), "the payment has failed")
 			return
 		}
 		c.String(http.StatusCreated, "%s", receipt)

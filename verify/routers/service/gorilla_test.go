@@ -19,7 +19,7 @@ func gorillaRouter(s *service) http.Handler {
 	api.HandleFunc("/payments", func(w http.ResponseWriter, r *http.Request) {
 		receipt, err := s.charge(r.Context(), r.FormValue("card"))
 		if err != nil {
-			http.Error(w, "the payment has failed", statusOf(err))
+			http.Error(w, "the payment has failed", statusOf(err, w.Header()))
 			return
 		}
 		w.WriteHeader(http.StatusCreated)

@@ -1,4 +1,4 @@
-// The other files of this folder, except postgres_test.go, are the code of docs/routers.md.
+// The other files of this folder, except postgres_test.go and stall_test.go, are the code of docs/routers.md.
 package main
 
 import (
@@ -132,7 +132,7 @@ func TestServiceSeparatesItsUsers(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g, err := newGuards()
 				require.NoError(t, err)
-				router := newRouter(&service{guards: g})
+				router := newRouter(&service{guards: g, db: noDatabase})
 				send := func(method, path, user string) *httptest.ResponseRecorder {
 					r := httptest.NewRequest(method, path, nil)
 					r.Header.Set("X-User-Id", user)
