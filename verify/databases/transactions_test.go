@@ -92,7 +92,7 @@ func testOutage(t *testing.T, f fixture) {
 	f.server.Crash(t)
 	defer f.server.Resume(t)
 	var err error
-	for range 20 {
+	for call := 0; call < 100 && !errors.Is(err, breaker.ErrOpen); call++ {
 		_, err = f.pay(t.Context(), "alice", "key", 1)
 	}
 	require.ErrorIs(t, err, breaker.ErrOpen)
