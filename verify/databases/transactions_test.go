@@ -3,6 +3,7 @@
 package databases
 
 import (
+	"errors"
 	"sync"
 	"sync/atomic"
 	"testing"
