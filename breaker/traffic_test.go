@@ -118,8 +118,8 @@ func TestQuickFailuresAmongLongCallsDoNotOpenANewBreaker(t *testing.T) {
 	}
 }
 
-// Forty calls fail at once during a successful one. The comments of Config advise the settings for that.
-// A window needs them: docs/known-faults.md#quick-failures-shut-out-a-working-service
+// Forty calls fail at once during a successful one. A window needs the settings that the comments
+// of Config advise: docs/known-faults.md#quick-failures-shut-out-a-working-service
 func TestQuickFailuresAmongLongCallsDoNotOpenTheBreakerAgainAfterAnOutage(t *testing.T) {
 	recovers := changesAt(10*time.Second, failsAtOnce, refusesShare(0.02, endsAfter(20*time.Second, breaker.Success)))
 	for name, config := range map[string]breaker.Config{

@@ -17,7 +17,7 @@ import (
 
 // These tests are about the time for which the default policy avoids a backend after a failure.
 
-// A guardedClient has the ejection and the breakers of the package comment, and calls at random times.
+// A guardedClient has the balancer and the breakers of the package comment, and calls at random times.
 type guardedClient struct {
 	backends, inZone int
 	disableEjection  bool
