@@ -154,7 +154,7 @@ func (h history) sometimesWrong() time.Time {
 
 func TestBudgetRecoversFromAnyTimes(t *testing.T) {
 	forHistories(t, 20, func(t *testing.T, h history) {
-		budget := must(retry.NewBudget(retry.BudgetConfig{}))
+		budget := must(retry.NewBudget(retry.BudgetConfig{MinPerSecond: 1}))
 		h.phases(func(d time.Duration) {
 			sleep(d)
 			budget.AllowN(h.sometimesWrong(), 1)
