@@ -3,27 +3,34 @@ package crdt
 import (
 	"strconv"
 
+	"github.com/parley-go/parley/internal/opaque"
 	"github.com/parley-go/parley/vclock"
 )
 
 // EWFlag is a flag that is on after it was enabled and disabled concurrently (enable wins). It
 // is off at first. It behaves like an [ORSet] with a single element.
-type EWFlag struct{ causalCRDT }
+type EWFlag struct {
+	OpaqueEWFlag opaque.Field // always nil; makes an encoder fail that would lose the state
+
+	causalCRDT
+}
 
 // NewEWFlag returns a flag that is off and is changed under the name replica, like
 // [NewORSet].
 func NewEWFlag(replica string) *EWFlag {
-	return &EWFlag{newCausal(replica, new(orElements[struct{}]))}
+	return &EWFlag{causalCRDT: newCausal(replica, new(orElements[struct{}]))}
 }
 
 // asSet returns the flag as a set that contains one element while the flag is on.
-func (f *EWFlag) asSet() *ORSet[struct{}] { return &ORSet[struct{}]{f.causalCRDT} }
+func (f *EWFlag) asSet() *ORSet[struct{}] { return &ORSet[struct{}]{causalCRDT: f.causalCRDT} }
 
 // Enable switches the flag on and returns the delta.
-func (f *EWFlag) Enable() *EWFlag { return &EWFlag{f.asSet().Add(struct{}{}).causalCRDT} }
+func (f *EWFlag) Enable() *EWFlag { return &EWFlag{causalCRDT: f.asSet().Add(struct{}{}).causalCRDT} }
 
 // Disable switches the flag off and returns the delta. A concurrent Enable wins.
-func (f *EWFlag) Disable() *EWFlag { return &EWFlag{f.asSet().Remove(struct{}{}).causalCRDT} }
+func (f *EWFlag) Disable() *EWFlag {
+	return &EWFlag{causalCRDT: f.asSet().Remove(struct{}{}).causalCRDT}
+}
 
 // Enabled reports whether the flag is on.
 func (f *EWFlag) Enabled() bool { return f.asSet().Contains(struct{}{}) }
@@ -33,7 +40,7 @@ func (f *EWFlag) Merge(other *EWFlag) (changed bool) { return f.merge(&other.cau
 
 // Since returns a delta with all changes that a peer with this clock lacks. The peer gets its
 // clock from Seen.
-func (f *EWFlag) Since(known vclock.Clock) *EWFlag { return &EWFlag{f.since(known)} }
+func (f *EWFlag) Since(known vclock.Clock) *EWFlag { return &EWFlag{causalCRDT: f.since(known)} }
 
 // AppendBinary appends the encoding of f to b. Equal flags have equal encodings. The error is
 // ErrTooLarge.
@@ -63,27 +70,33 @@ func (f *EWFlag) valueJSON() ([]byte, error) { return strconv.AppendBool(nil, f.
 
 func (*EWFlag) newEmpty() *EWFlag                 { return new(EWFlag) }
 func (*EWFlag) newStore() dotStore                { return new(orElements[struct{}]) }
-func (*EWFlag) viewOf(parent *causalCRDT) *EWFlag { return &EWFlag{*parent} }
+func (*EWFlag) viewOf(parent *causalCRDT) *EWFlag { return &EWFlag{causalCRDT: *parent} }
 
 // DWFlag is a flag that is off after it was enabled and disabled concurrently (disable wins).
 // It is off at first. It behaves like an [RWSet] with a single element.
-type DWFlag struct{ causalCRDT }
+type DWFlag struct {
+	OpaqueDWFlag opaque.Field // always nil; makes an encoder fail that would lose the state
+
+	causalCRDT
+}
 
 // NewDWFlag returns a flag that is off and is changed under the name replica, like
 // [NewORSet].
 func NewDWFlag(replica string) *DWFlag {
-	return &DWFlag{newCausal(replica, new(rwElements[struct{}]))}
+	return &DWFlag{causalCRDT: newCausal(replica, new(rwElements[struct{}]))}
 }
 
 // asSet returns the flag as a set that contains one element while the flag is on.
-func (f *DWFlag) asSet() *RWSet[struct{}] { return &RWSet[struct{}]{f.causalCRDT} }
+func (f *DWFlag) asSet() *RWSet[struct{}] { return &RWSet[struct{}]{causalCRDT: f.causalCRDT} }
 
 // Enable switches the flag on and returns the delta. A concurrent Disable wins.
-func (f *DWFlag) Enable() *DWFlag { return &DWFlag{f.asSet().Add(struct{}{}).causalCRDT} }
+func (f *DWFlag) Enable() *DWFlag { return &DWFlag{causalCRDT: f.asSet().Add(struct{}{}).causalCRDT} }
 
 // Disable switches the flag off and returns the delta. It also wins against a concurrent
 // Enable if the flag is off already.
-func (f *DWFlag) Disable() *DWFlag { return &DWFlag{f.asSet().Remove(struct{}{}).causalCRDT} }
+func (f *DWFlag) Disable() *DWFlag {
+	return &DWFlag{causalCRDT: f.asSet().Remove(struct{}{}).causalCRDT}
+}
 
 // Enabled reports whether the flag is on.
 func (f *DWFlag) Enabled() bool { return f.asSet().Contains(struct{}{}) }
@@ -98,7 +111,7 @@ func (f *DWFlag) Compact(stable vclock.Clock) bool { return f.asSet().Compact(st
 
 // Since returns a delta with all changes that a peer with this clock lacks. The peer gets its
 // clock from Seen.
-func (f *DWFlag) Since(known vclock.Clock) *DWFlag { return &DWFlag{f.since(known)} }
+func (f *DWFlag) Since(known vclock.Clock) *DWFlag { return &DWFlag{causalCRDT: f.since(known)} }
 
 // AppendBinary appends the encoding of f to b, like [EWFlag.AppendBinary].
 func (f *DWFlag) AppendBinary(b []byte) ([]byte, error) {
@@ -127,4 +140,4 @@ func (f *DWFlag) valueJSON() ([]byte, error) { return strconv.AppendBool(nil, f.
 
 func (*DWFlag) newEmpty() *DWFlag                 { return new(DWFlag) }
 func (*DWFlag) newStore() dotStore                { return new(rwElements[struct{}]) }
-func (*DWFlag) viewOf(parent *causalCRDT) *DWFlag { return &DWFlag{*parent} }
+func (*DWFlag) viewOf(parent *causalCRDT) *DWFlag { return &DWFlag{causalCRDT: *parent} }

@@ -4,6 +4,7 @@ import (
 	"math"
 	"strconv"
 
+	"github.com/parley-go/parley/internal/opaque"
 	"github.com/parley-go/parley/vclock"
 )
 
@@ -15,6 +16,8 @@ import (
 //
 // See Shapiro et al., 2011, section 3.1.
 type PNCounter struct {
+	OpaquePNCounter opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	counts counts
 	parent *causalCRDT // the ORMap value that this counter is a view of, or nil
 }

@@ -4,6 +4,7 @@ import (
 	"iter"
 	"slices"
 
+	"github.com/parley-go/parley/internal/opaque"
 	"github.com/parley-go/parley/vclock"
 )
 
@@ -15,7 +16,11 @@ import (
 //
 // Later deltas do not make up for a lost one. Merge a full state or the result of Since
 // instead. See the package documentation.
-type RWSet[E comparable] struct{ causalCRDT }
+type RWSet[E comparable] struct {
+	OpaqueRWSet opaque.Field // always nil; makes an encoder fail that would lose the state
+
+	causalCRDT
+}
 
 // rwElements is the dotStore of RWSet. It also holds removed elements.
 type rwElements[E comparable] = dotMap[E, rwChanges]
@@ -60,7 +65,7 @@ func (c rwChanges) decode(r *reader, context *causalContext, isDelta bool) rwCha
 
 // NewRWSet returns an empty set that is changed under the name replica, like [NewORSet].
 func NewRWSet[E comparable](replica string) *RWSet[E] {
-	return &RWSet[E]{newCausal(replica, new(rwElements[E]))}
+	return &RWSet[E]{causalCRDT: newCausal(replica, new(rwElements[E]))}
 }
 
 func (s *RWSet[E]) elements() *rwElements[E] {
@@ -78,7 +83,7 @@ func (s *RWSet[E]) Add(elements ...E) *RWSet[E] {
 	for _, element := range elements {
 		s.elements().set(element, rwChanges{added: dotSet{s.newDot()}}, delta)
 	}
-	return &RWSet[E]{s.passToParent(delta)}
+	return &RWSet[E]{causalCRDT: s.passToParent(delta)}
 }
 
 // Remove removes elements and returns the delta. It also removes concurrent additions, even if
@@ -90,7 +95,7 @@ func (s *RWSet[E]) Remove(elements ...E) *RWSet[E] {
 	for _, element := range elements {
 		s.elements().set(element, rwChanges{removals: dotSet{s.newDot()}}, delta)
 	}
-	return &RWSet[E]{s.passToParent(delta)}
+	return &RWSet[E]{causalCRDT: s.passToParent(delta)}
 }
 
 // Merge merges another state or delta into s and reports whether s has changed.
@@ -149,7 +154,7 @@ func (s *RWSet[E]) Compact(stable vclock.Clock) (dropped int) {
 
 // Since returns a delta with all changes that a peer with this clock lacks. The peer gets its
 // clock from Seen.
-func (s *RWSet[E]) Since(known vclock.Clock) *RWSet[E] { return &RWSet[E]{s.since(known)} }
+func (s *RWSet[E]) Since(known vclock.Clock) *RWSet[E] { return &RWSet[E]{causalCRDT: s.since(known)} }
 
 // MergeChanges merges like Merge and returns the elements that were added or removed.
 func (s *RWSet[E]) MergeChanges(other *RWSet[E]) (changed []E) {
@@ -184,4 +189,4 @@ func (s *RWSet[E]) valueJSON() ([]byte, error) { return marshalSet(s.All()) }
 
 func (*RWSet[E]) newEmpty() *RWSet[E]                 { return new(RWSet[E]) }
 func (*RWSet[E]) newStore() dotStore                  { return new(rwElements[E]) }
-func (*RWSet[E]) viewOf(parent *causalCRDT) *RWSet[E] { return &RWSet[E]{*parent} }
+func (*RWSet[E]) viewOf(parent *causalCRDT) *RWSet[E] { return &RWSet[E]{causalCRDT: *parent} }

@@ -3,6 +3,7 @@ package crdt
 import (
 	"iter"
 
+	"github.com/parley-go/parley/internal/opaque"
 	"github.com/parley-go/parley/vclock"
 )
 
@@ -14,6 +15,8 @@ import (
 //
 // See Shapiro et al., 2011, section 3.3.2.
 type TwoPhaseSet[E comparable] struct {
+	OpaqueTwoPhaseSet opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	added    GSet[E] // without removed elements
 	removed  GSet[E]
 	parent   *causalCRDT // the ORMap value that this set is a view of, or nil

@@ -6,6 +6,8 @@ import (
 	"maps"
 	"math"
 	"sync"
+
+	"github.com/parley-go/parley/internal/opaque"
 )
 
 // Bounded assigns calls to nodes by consistent hashing with bounded loads
@@ -18,6 +20,8 @@ import (
 // returns, its calls that are still in progress count again. All methods are safe
 // for concurrent use.
 type Bounded struct {
+	OpaqueBounded opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	ring   *Ring
 	factor float64
 

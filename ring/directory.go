@@ -6,6 +6,8 @@ import (
 	"maps"
 	"slices"
 	"sync"
+
+	"github.com/parley-go/parley/internal/opaque"
 )
 
 // A Directory assigns single keys to nodes of your choice, and leaves all other
@@ -18,6 +20,8 @@ import (
 // All methods are safe for concurrent use. The zero value is an empty Directory
 // without a fallback. A Directory must not be copied.
 type Directory struct {
+	OpaqueDirectory opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	fallback Partitioner
 
 	mu    sync.RWMutex

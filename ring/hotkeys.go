@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/parley-go/parley/internal/opaque"
 	"github.com/parley-go/parley/internal/validate"
 )
 
@@ -37,6 +38,8 @@ type HotKeysConfig struct {
 // All methods are safe for concurrent use. The algorithm is Space-Saving (Metwally,
 // Agrawal and El Abbadi, ICDT 2005) on buckets of eight counters.
 type HotKeys struct {
+	OpaqueHotKeys opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	hotThreshold uint32 // a key is hot from this count on
 	window       int
 

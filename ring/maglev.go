@@ -1,6 +1,10 @@
 package ring
 
-import "math/bits"
+import (
+	"math/bits"
+
+	"github.com/parley-go/parley/internal/opaque"
+)
 
 // maglevTableSize is a prime. It is the same for any number of nodes, because changing the
 // size would move almost every key.
@@ -15,6 +19,8 @@ const maglevTableSize = 65537
 // and within 10% with 6,500. A node whose share is less than one entry may get no
 // keys.
 type Maglev struct {
+	OpaqueMaglev opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	noJSON
 	nodes []Node   // sorted by name
 	table []uint32 // indexes into nodes

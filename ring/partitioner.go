@@ -1,6 +1,10 @@
 package ring
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/parley-go/parley/internal/opaque"
+)
 
 // A Partitioner decides which node holds a key. [Ring], [Snapshot], [Maglev],
 // [Jump], [Rendezvous], [Modulo], [Range], [Directory] and [Plan] implement it, and
@@ -15,6 +19,8 @@ type Partitioner interface {
 // when one of n nodes joins or leaves, almost every key moves. Use it if the number
 // of nodes never changes.
 type Modulo struct {
+	OpaqueModulo opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	noJSON
 	names []string
 }
@@ -37,6 +43,8 @@ func (m *Modulo) Owner(key string) (name string, ok bool) {
 // while removing one from the middle also moves the keys of all nodes behind it.
 // Use it for numbered shards.
 type Jump struct {
+	OpaqueJump opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	noJSON
 	names []string
 }

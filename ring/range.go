@@ -8,6 +8,8 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/parley-go/parley/internal/opaque"
 )
 
 // A KeyRange assigns the keys from Start up to the Start of the next range to a
@@ -24,6 +26,8 @@ type KeyRange struct {
 // All methods are safe for concurrent use. Create a Range with [NewRange]. It must
 // not be copied.
 type Range struct {
+	OpaqueRange opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	ranges atomic.Pointer[[]KeyRange] // sorted by Start; the slice is replaced, never changed
 	mu     sync.Mutex                 // held while ranges change
 }

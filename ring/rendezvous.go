@@ -5,6 +5,8 @@ import (
 	"math"
 	"math/bits"
 	"slices"
+
+	"github.com/parley-go/parley/internal/opaque"
 )
 
 // Rendezvous assigns a key to the node with the highest score for it (Thaler and
@@ -12,6 +14,8 @@ import (
 // leaves. It needs no table, but a look-up computes a score for every node. Use it
 // for up to some ten nodes.
 type Rendezvous struct {
+	OpaqueRendezvous opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	noJSON
 	nodes    []Node   // sorted by name
 	hashes   []uint64 // of the nodes' names

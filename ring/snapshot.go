@@ -3,6 +3,8 @@ package ring
 import (
 	"iter"
 	"slices"
+
+	"github.com/parley-go/parley/internal/opaque"
 )
 
 // A Snapshot is one state of a [Ring] and never changes. Use it if several look-ups
@@ -10,6 +12,8 @@ import (
 // Taking a snapshot is free; it keeps its memory for as long as you hold it. All
 // methods are safe for concurrent use.
 type Snapshot struct {
+	OpaqueSnapshot opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	noJSON
 	version      uint64
 	virtualNodes int

@@ -105,7 +105,7 @@ func newClock(entries []entry) (Clock, bool) {
 			return Clock{}, false
 		}
 	}
-	c := Clock{entries}
+	c := Clock{entries: entries}
 	return c, c.checkSize() == nil
 }
 

@@ -4,6 +4,8 @@ import (
 	"math"
 	"sync/atomic"
 	"time"
+
+	"github.com/parley-go/parley/internal/opaque"
 )
 
 // DefaultMaxOffset is the MaxOffset of a zero HybridConfig.
@@ -36,6 +38,8 @@ type HybridConfig struct {
 // See Kulkarni et al., "Logical Physical Clocks", 2014. The timestamps have the
 // compact format of section 6.
 type Hybrid struct {
+	OpaqueHybrid opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	noJSON
 	last      atomic.Uint64 // the highest Stamp that was issued
 	maxOffset int64         // in microseconds

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strconv"
 	"sync/atomic"
+
+	"github.com/parley-go/parley/internal/opaque"
 )
 
 // Lamport is a logical clock with a single counter. If one event happened before
@@ -18,6 +20,8 @@ import (
 // See Lamport, "Time, Clocks, and the Ordering of Events in a Distributed System",
 // 1978.
 type Lamport struct {
+	OpaqueLamport opaque.Field // always nil; makes an encoder fail that would lose the state
+
 	time atomic.Uint64
 }
 
