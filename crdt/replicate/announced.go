@@ -13,7 +13,7 @@ const maxAnnounced = 64 // deltas that a node fetches from one peer at a time
 // fetchAnnounced starts to fetch a delta, unless that is better left to a repair. The caller holds mu.
 func (s *Store[S]) fetchAnnounced(from string, delta position) (isFetching bool) {
 	p := s.findPeer(from)
-	if p == nil || !p.checkpoint.isVersion2 || p.ctx.Err() != nil || s.isCopying {
+	if p == nil || p.checkpoint == (checkpoint{}) || p.ctx.Err() != nil || s.isCopying {
 		return false
 	}
 	if s.history.has(delta) || p.announced[delta] != nil || includes(s.requested, delta) {
@@ -24,7 +24,7 @@ func (s *Store[S]) fetchAnnounced(from string, delta position) (isFetching bool)
 	}
 	ctx, cancel := context.WithCancel(p.ctx)
 	p.announced[delta] = cancel
-	with := &session{layout: p.checkpoint.layout, peer: p, instance: p.checkpoint.instance}
+	with := &session{peer: p, instance: p.checkpoint.instance}
 	s.goroutines.Go(func() {
 		defer cancel()
 		err := s.fetchDelta(ctx, with, delta)
@@ -40,7 +40,7 @@ func (s *Store[S]) fetchAnnounced(from string, delta position) (isFetching bool)
 }
 
 func (s *Store[S]) fetchDelta(ctx context.Context, with *session, delta position) error {
-	p, r := with.peer, request{layout: with.layout, kind: askDelta, delta: delta}
+	p, r := with.peer, request{kind: askDelta, delta: delta}
 	// The opening gets one attempt, because repairs from the peers that do answer wait for it.
 	opening, err := s.callOnce(ctx, p, r, nil, max(firstTimeout, p.link.estimate().timeout(askDelta)))
 	if err != nil {

@@ -3,6 +3,7 @@ package replicate_test
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
@@ -37,7 +38,7 @@ func runCluster[S crdt.State[S]](t *testing.T, network sim.Config, newValue func
 	sim.Run(t, network, func(w *sim.World) {
 		c := &cluster[S]{
 			World: w, Assertions: require.New(w.T()), ctx: w.T().Context(), newValue: newValue,
-			config: replicate.Config{Service: "test", Peers: []string{"a", "b", "c"}},
+			config: replicate.Config{Service: "test", Peers: []string{"a", "b", "c"}, Logger: slog.New(slog.DiscardHandler)},
 			disks:  map[string]raft.Storage{}, nodes: map[string]*replicate.Store[S]{},
 		}
 		defer func() {

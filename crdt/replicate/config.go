@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 
 	"github.com/parley-go/parley/crdt"
@@ -50,8 +51,9 @@ type Config struct {
 	// without a peer.
 	Peers []string
 	// StrictReady makes the node ready once it has copied from one ready peer with data, or from every
-	// listed peer, and then it stays ready. Set it on all nodes of a new program. The cost is that a
-	// cold start, or any start in a cluster without data, waits for a listed node that is down.
+	// listed peer, and then it stays ready. It skips no peer, and does not guess when a list is complete.
+	// The cost is that a cold start waits for a listed node that is down, even if the others have their
+	// data in a Storage.
 	//
 	// An empty list makes no node ready, and neither does the placeholder of Peers with only this node.
 	// A node that really is alone passes its own name to SetPeers.
@@ -80,12 +82,17 @@ type Config struct {
 	// HistoryBytes is the memory for the newest deltas of all nodes. A peer that has missed more
 	// copies whole values. Default 16 MiB; 1 KiB to 1 GiB.
 	HistoryBytes int
+
+	// Logger gets a warning with the names of the peers when Ready has waited for 3 s, and then once a
+	// minute. The default is slog.Default(). If the logger blocks, the node goes on. Close waits for the logger.
+	Logger *slog.Logger
 }
 
 func (c *Config) setDefaults() {
 	c.MaxValues = cmp.Or(c.MaxValues, 1_000_000)
 	c.MaxValueBytes = cmp.Or(c.MaxValueBytes, 16<<20)
 	c.HistoryBytes = cmp.Or(c.HistoryBytes, 16<<20)
+	c.Logger = cmp.Or(c.Logger, slog.Default())
 }
 
 func (c *Config) validate() error {

@@ -321,3 +321,60 @@ func TestRestartedNodeWhoseSilentPeerHasLeft(t *testing.T) {
 		})
 	}
 }
+
+func TestEmptyNodesAreNotReadyWhileTheDataIsCutOff(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.Partition([]string{"a"}, []string{"b", "c"})
+		c.start("a", "b", "c")
+		c.add("a", "cart", "milk")
+		c.ErrorContains(c.nodes["b"].Ready(c.within(time.Minute)), `"a"`)
+		c.Heal()
+		c.NoError(c.nodes["b"].Ready(c.within(30 * time.Second)))
+		c.Equal([]string{"milk"}, c.elements("b", "cart"))
+	})
+}
+
+func TestEmptyNodesAreReadyOnceADeadPeerIsRemoved(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.start("b", "c")
+		c.Error(c.nodes["b"].Ready(c.within(time.Minute)))
+		c.NoError(c.nodes["b"].SetPeers([]string{"b", "c"}))
+		c.NoError(c.nodes["b"].Ready(c.within(time.Second)))
+	})
+}
+
+func TestEmptyNodeWithAStorageWaitsForAPeerWithoutAStore(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.Join("a")
+		c.disks["b"] = raft.NewMemoryStorage()
+		c.start("b", "c")
+		c.NoError(c.nodes["c"].Ready(c.within(10 * time.Second)))
+		c.ErrorContains(c.nodes["b"].Ready(c.within(time.Minute)), `"a" runs no Store`)
+	})
+}
+
+func TestPeerThatWasDownGetsTheTimeToStartItsStore(t *testing.T) {
+	runSets(t, func(c sets) {
+		c.start("b", "c")
+		c.sleep(time.Minute)
+		c.Join("a")
+		c.Error(c.nodes["b"].Ready(c.within(4 * time.Second)))
+		c.NoError(c.nodes["b"].Ready(c.within(10 * time.Second)))
+	})
+}
+
+func TestTwoOfThreeNodesAreReadyWithTheirStorages(t *testing.T) {
+	runSets(t, func(c sets) {
+		for _, name := range c.config.Peers {
+			c.disks[name] = raft.NewMemoryStorage()
+		}
+		c.start("a", "b", "c")
+		c.add("a", "cart", "milk")
+		c.NoError(c.nodes["a"].Wait(c.ctx, 2))
+		for _, name := range c.config.Peers {
+			c.crash(name)
+		}
+		c.start("b", "c")
+		c.NoError(c.nodes["b"].Ready(c.within(20 * time.Second)))
+	})
+}

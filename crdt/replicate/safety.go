@@ -33,7 +33,7 @@ package replicate
 // A node has many values, and a program may merge them. Each value counts from 1, so newState adds an
 // ID from its name and generation to the replica name of the state that newValue has returned, before
 // any change. Only the call that has the turn of a name makes changes under that ID, on a state with all
-// earlier ones. Nodes before v0.8.0 add no ID, so for their changes
+// earlier ones. Stored changes of nodes before v0.8.0 have no ID, so for them
 // invariant 2 holds only within one generation of one value.
 // Tests: TestMergingTwoValuesLosesNothing, TestMergingACopyFromBeforeADeletionLosesNothing.
 //

@@ -197,17 +197,6 @@ func TestAnnouncedDeltaComesFromAThirdNodeIfItsWriterDoesNotAnswer(t *testing.T)
 	})
 }
 
-func TestPeerGoesBackToVersion1(t *testing.T) {
-	runTexts(t, sim.Config{}, 0, func(c texts) {
-		c.crash("a")
-		config := c.config
-		config.Transport = replicate.Version1Server{Transport: c.Restart("a", nil)}
-		c.nodes["a"] = must(replicate.Start(c.newValue, config))
-		c.write("", 2, 200_000)
-		c.requireArrival(100 * time.Millisecond)
-	})
-}
-
 func TestCursorsOfARestartedPeerAreListedAgain(t *testing.T) {
 	runSets(t, func(c sets) {
 		c.config.Peers = []string{"a"}
