@@ -18,7 +18,7 @@ const valuePrefix = "value-"
 var keys = []string{"x", "y"}
 
 // Three replicas draw their release for each action. Their clocks disagree, and their deltas arrive
-// late, repeatedly or never. Release 14 keeps the replaced writes of other replicas, and later ones do not.
+// late, repeatedly or never.
 func TestRegistersInAMapConvergeBetweenReleases(t *testing.T) {
 	old := startReleased(t)
 	sim.Seeds(t, 100, func(t *testing.T, seed uint64) {
