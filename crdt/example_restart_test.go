@@ -72,8 +72,8 @@ func ExampleBoundedCounter_row() {
 	// sold: false
 }
 
-// XML, YAML, TOML and BSON do not keep a state, so the document holds its binary encoding. For XML,
-// that has to be text.
+// Encoders for XML, YAML, TOML and BSON return an error for a state, so the document holds its binary
+// encoding. For XML, that has to be text.
 func Example_otherEncoders() {
 	type Order struct{ Cart string }
 	cart := crdt.NewORSet[string]("web-1")
