@@ -1,0 +1,47 @@
+package postgres
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/retry"
+)
+
+// The four connections for running handlers can serve 200 requests a second, and 500 arrive. The
+// connections for claims could let 400 in.
+func TestFloodOfRequestsLosesNoResponse(t *testing.T) {
+	withFakeServer(t, func(t *testing.T, server *fakeServer, store *Store) {
+		const seconds, perSecond = 10, 500
+		server.writes = true
+		once, err := retry.NewDeduplicator(retry.DeduplicateConfig{Scope: func(*http.Request) string { return "alice" }, Store: store})
+		require.NoError(t, err)
+		var served, slowSaves atomic.Int64
+		var clients sync.WaitGroup
+		for key := range seconds * perSecond {
+			clients.Go(func() {
+				var handled time.Time
+				r := httptest.NewRequest(http.MethodPost, "/", nil)
+				r.Header.Set(retry.KeyHeader, strconv.Itoa(key))
+				once.Middleware(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+					handled = time.Now()
+					served.Add(1)
+				})).ServeHTTP(httptest.NewRecorder(), r)
+				if !handled.IsZero() && time.Since(handled) > callTimeout {
+					slowSaves.Add(1)
+				}
+			})
+			time.Sleep(time.Second / perSecond)
+		}
+		clients.Wait()
+		t.Log(served.Load(), "requests were served;", slowSaves.Load(), "saves have timed out")
+		require.Zero(t, slowSaves.Load())
+		require.Greater(t, served.Load(), int64(seconds*190))
+	})
+}
