@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"net/http"
 	"os"
@@ -46,7 +47,8 @@ func TestServerProcess(t *testing.T) {
 	s, err := server.Start(server.Config{
 		Cluster: "mixed", Name: *serverName, Dir: *serverDir, Voters: strings.Fields(*serverVoters),
 		Listener: listener, Advertise: listener.Addr().String(), Seeds: strings.Split(seeds, ","), Plaintext: true,
-		Raft: raft.Config{StateMachine: state, SnapshotEntries: 50, KeepEntries: 10}, // so a restarted server needs a snapshot
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Raft:   raft.Config{StateMachine: state, SnapshotEntries: 50, KeepEntries: 10}, // so a restarted server needs a snapshot
 	})
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
