@@ -28,7 +28,7 @@ var fromGobreaker = []translation{
 			return guarded(must(breaker.New(breaker.Config{Name: "db"})), s)
 		},
 		differences: differences{
-			shortOutage:  {"fewer errors, more attempts, more time, fewer notices", "it stays open for up to 5 seconds at first"},
+			shortOutage:  {"fewer errors, more attempts, more time, fewer notices", "it stays open for up to 50 ms at first"},
 			cancellation: staysClosed,
 			endedContext: noAttemptNorRejection,
 		},
