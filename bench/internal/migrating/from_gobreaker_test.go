@@ -28,9 +28,10 @@ var fromGobreaker = []translation{
 			return guarded(must(breaker.New(breaker.Config{Name: "db"})), s)
 		},
 		differences: differences{
-			shortOutage:  {"fewer errors, more attempts, more time, fewer notices", "it stays open for up to 50 ms at first"},
-			cancellation: staysClosed,
-			endedContext: noAttemptNorRejection,
+			shortOutage:   {"fewer errors, more attempts, more time, fewer notices", "it stays open for up to 50 ms at first"},
+			lastingOutage: {"more attempts, more time, fewer notices", "the breaker opens after 20 failures in a row"},
+			cancellation:  staysClosed,
+			endedContext:  noAttemptNorRejection,
 		},
 	},
 	{
