@@ -7,9 +7,12 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"github.com/parley-go/parley/internal/pause"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestLengthDoublesUpToTheLongest(t *testing.T) {
 	for earlier, want := range map[int]time.Duration{0: 3, 1: 6, 2: 12, 3: 20, math.MaxInt: 20} {
