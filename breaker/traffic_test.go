@@ -148,6 +148,7 @@ func TestOutageOpensTheBreakerInTime(t *testing.T) {
 	}{
 		// Until a call times out, this looks like a working service with long calls.
 		{"most calls hang", 5, 100, answersQuickly, refusesShare(0.1, hang), time.Second, 3200},
+		{"most calls never end", 5, 300, answersQuickly, refusesShare(0.1, timesOut(endless)), time.Second, 11_000}, // 1,000 failures
 		{"half of the calls hang", 20, 100, answersQuickly, refusesShare(0.5, hang), time.Second, 100},
 
 		// A breaker that compared the failures with the running calls would need two timeouts for these.
