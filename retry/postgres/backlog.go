@@ -1,12 +1,13 @@
 package postgres
 
 import (
+	"container/list"
 	"context"
 	"fmt"
-	"sync/atomic"
+	"sync"
 	"time"
 
-	"github.com/parley-go/parley/internal/wait"
+	"github.com/parley-go/parley/internal/contexterror"
 )
 
 // backlogPerConn is how many calls for each connection may run or wait before new claims are held back.
@@ -16,22 +17,60 @@ const backlogPerConn = 4
 // so in a flood their queue would otherwise grow until the responses of handlers are lost.
 type backlog struct {
 	limit int64
-	calls atomic.Int64 // of Claim and Replace
+
+	mu    sync.Mutex
+	calls int64     // of Claim and Replace
+	held  list.List // a channel for each claim that is held back, the oldest first
 }
 
 // add counts a call that never waits. The caller must call done.
-func (b *backlog) add() { b.calls.Add(1) }
-
-// addWhenShort counts a call once the backlog is below its limit. Unless it fails, the caller must call
-// done. The pauses grow, so a flood serves the newest calls, which still have time for their statement.
-func (b *backlog) addWhenShort(ctx context.Context) error {
-	for pause := time.Millisecond; b.calls.Add(1) > b.limit; pause = min(2*pause, 200*time.Millisecond) {
-		b.done()
-		if err := wait.Sleep(ctx, pause); err != nil {
-			return fmt.Errorf("retry/postgres: %d earlier calls are still waiting for the database: %w", b.limit, err)
-		}
-	}
-	return nil
+func (b *backlog) add() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.calls++
 }
 
-func (b *backlog) done() { b.calls.Add(-1) }
+// addWhenShort counts a call once the backlog is below its limit. Unless it fails, the caller must call
+// done. It leaves a quarter of the time for the statement, because a deadline in it closes its connection.
+func (b *backlog) addWhenShort(ctx context.Context) error {
+	b.mu.Lock()
+	if b.calls < b.limit {
+		b.calls++
+		b.mu.Unlock()
+		return nil
+	}
+	admitted := make(chan struct{})
+	place := b.held.PushBack(admitted)
+	b.mu.Unlock()
+
+	if deadline, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/4*3)
+		defer cancel()
+	}
+	select {
+	case <-admitted:
+		return nil
+	case <-ctx.Done():
+	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	select {
+	case <-admitted:
+		return nil
+	default:
+		b.held.Remove(place)
+		return fmt.Errorf("retry/postgres: %d earlier calls are still waiting for the database: %w", b.calls, contexterror.Of(ctx))
+	}
+}
+
+// done ends a call, and admits the oldest claim if there is room.
+func (b *backlog) done() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.calls--
+	if oldest := b.held.Front(); oldest != nil && b.calls < b.limit {
+		b.calls++
+		close(b.held.Remove(oldest).(chan struct{}))
+	}
+}

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -9,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/retry"
@@ -43,5 +45,25 @@ func TestFloodOfRequestsLosesNoResponse(t *testing.T) {
 		t.Log(served.Load(), "requests were served;", slowSaves.Load(), "saves have timed out")
 		require.Zero(t, slowSaves.Load())
 		require.Greater(t, served.Load(), int64(seconds*190))
+	})
+}
+
+// Each caller sends its next claim as soon as it has an answer, and must not keep the others out.
+func TestBusyCallersTakeTurns(t *testing.T) {
+	withFakeServer(t, func(t *testing.T, server *fakeServer, store *Store) {
+		server.writes = true
+		var callers sync.WaitGroup
+		for range 200 {
+			callers.Go(func() {
+				for range 10 {
+					ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
+					_, err := store.Claim(ctx, "key", []byte("claim"), time.Hour)
+					cancel()
+					assert.NoError(t, err)
+				}
+			})
+		}
+		callers.Wait()
+		require.Zero(t, store.backlog.calls)
 	})
 }
