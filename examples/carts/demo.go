@@ -12,15 +12,14 @@ import (
 )
 
 const introduction = `Two phones and a kitchen tablet each have a copy of one shopping cart. The cart is a CRDT, so each
-device can change it offline, and the copies merge later.
-`
+device can change it offline, and the copies merge later.`
 
 const explanation = `
 The milk is back, because an add wins over a concurrent removal. Ann removed only the milk that she
 had seen, and Ben added it again without knowing of that.`
 
 func run(out io.Writer) (err error) {
-	fmt.Fprintln(out, introduction)
+	fmt.Fprint(out, introduction, "\n\n")
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
 	network := mem.NewNetwork()

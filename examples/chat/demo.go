@@ -9,14 +9,13 @@ import (
 
 const introduction = `Ann asks a question, Ben answers, and Ann replies. Some connections are slower, so an answer can
 arrive before its question. Each message therefore carries a vector clock, which counts the messages
-from each person that its author had seen, including the new one.
-`
+from each person that its author had seen, including the new one.`
 
 const explanation = `
 The clocks told Cleo's device that earlier messages were missing, so it waited for them.`
 
 func run(out io.Writer) error {
-	fmt.Fprintln(out, introduction)
+	fmt.Fprint(out, introduction, "\n\n")
 	ann, ben, cleo := &device{name: "ann"}, &device{name: "ben"}, &device{name: "cleo"}
 	question := ann.write("Dinner tonight?")
 	ben.receive(question)

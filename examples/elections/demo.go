@@ -20,8 +20,7 @@ import (
 const introduction = `Three nodes choose a leader, which writes to a store. They do so in three ways:
   bully  A node asks all nodes with higher names, and wins if none of them answers.
   ring   The nodes pass the highest name around in a circle. This is not Parley's package ring.
-  lease  A majority grants one node the lead for a limited time, with package raft/lease.
-`
+  lease  A majority grants one node the lead for a limited time, with package raft/lease.`
 
 const explanation = `
 A late write is one that c makes after the new leader has begun. With bully and ring, c does not learn
@@ -29,7 +28,7 @@ that it was replaced, so both sides have a leader (split brain). Without a major
 its lease, so it stops before the next lease begins.`
 
 func run(out io.Writer) error {
-	fmt.Fprintln(out, introduction)
+	fmt.Fprint(out, introduction, "\n\n")
 	fmt.Fprintln(out, "Node c leads. Then it is disconnected from a and b. In the first second of the new leader:")
 	if _, err := measure(out, "bully", algorithm(bully).run); err != nil {
 		return err

@@ -9,8 +9,7 @@ import (
 )
 
 const introduction = `A simulated server can handle 500 calls a second, and normally gets 300. It is down for one second,
-and later gets 1500 requests a second for two seconds. Each column adds one protection.
-`
+and later gets 1500 requests a second for two seconds. Each column adds one protection.`
 
 const retriesExplanation = `
 only retries  The server recovers from the outage, but not from the overload. Calls wait so long that
@@ -26,7 +25,7 @@ var explanations = map[string]string{
 }
 
 func run(t *testing.T, o options, out io.Writer) error {
-	fmt.Fprintln(out, introduction)
+	fmt.Fprint(out, introduction, "\n\n")
 	runs := []*record{simulate(t, "only retries", nil, o.seed)}
 	for i, name := range o.protections {
 		runs = append(runs, simulate(t, "+ "+name, o.protections[:i+1], o.seed))
