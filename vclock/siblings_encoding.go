@@ -21,10 +21,6 @@ const siblingsFormat = 1
 // have MarshalBinary and UnmarshalBinary. For other types, including interfaces such as any, the
 // error is ErrUnsupported. It is ErrTooLarge if the context is too large to encode.
 func (s Siblings[T]) AppendBinary(b []byte) ([]byte, error) {
-	return s.appendWith(b, binaryvalue.Append[T])
-}
-
-func (s Siblings[T]) appendWith(b []byte, appendValue func(b []byte, value T) ([]byte, error)) ([]byte, error) {
 	if err := s.clock.checkSize(); err != nil {
 		return b, err
 	}
@@ -36,7 +32,7 @@ func (s Siblings[T]) appendWith(b []byte, appendValue func(b []byte, value T) ([
 		out = binary.AppendUvarint(out, uint64(node))
 		out = binary.AppendUvarint(out, v.dot.Counter)
 		var err error
-		if encoded, err = appendValue(encoded[:0], v.value); err != nil {
+		if encoded, err = binaryvalue.Append(encoded[:0], v.value); err != nil {
 			return b, err
 		}
 		out = appendString(out, encoded)
@@ -50,16 +46,6 @@ func (s Siblings[T]) MarshalBinary() ([]byte, error) { return s.AppendBinary(nil
 // UnmarshalBinary replaces s by what AppendBinary encoded. The error is ErrCorrupt,
 // ErrNewerFormat or ErrUnsupported, and s is unchanged then.
 func (s *Siblings[T]) UnmarshalBinary(data []byte) error {
-	return s.decodeWith(data, func(encoded []byte) (T, error) {
-		value, err := binaryvalue.Decode[T](encoded)
-		if err != nil && !errors.Is(err, ErrUnsupported) && !errors.Is(err, ErrNewerFormat) {
-			err = fmt.Errorf("%w: value: %w", ErrCorrupt, err)
-		}
-		return value, err
-	})
-}
-
-func (s *Siblings[T]) decodeWith(data []byte, decodeValue func(encoded []byte) (T, error)) error {
 	r := newReader(data, siblingsFormat)
 	decoded := Siblings[T]{clock: r.clock()}
 	copyNames(decoded.clock.entries) // a context can outlive the values
@@ -70,9 +56,11 @@ func (s *Siblings[T]) decodeWith(data []byte, decodeValue func(encoded []byte) (
 			r.failed = true
 			break
 		}
-		value, err := decodeValue([]byte(encoded))
-		if err != nil {
+		value, err := binaryvalue.Decode[T]([]byte(encoded))
+		if errors.Is(err, ErrUnsupported) || errors.Is(err, ErrNewerFormat) {
 			return err
+		} else if err != nil {
+			return fmt.Errorf("%w: value: %w", ErrCorrupt, err)
 		}
 		dot := Dot{decoded.clock.entries[node].node, counter}
 		decoded.values = append(decoded.values, sibling[T]{dot, value})
