@@ -163,13 +163,11 @@ func (g *storedGroup) update(ctx context.Context, changes fields) error {
 // purgeBefore deletes the records before a sequence whose subjects match. It is the only function
 // that deletes messages. The filter has the id of the group, so a late request cannot harm a
 // new group with the same name.
-func (g *storedGroup) purgeBefore(ctx context.Context, filter string, sequence uint64) (purged uint64, err error) {
+func (g *storedGroup) purgeBefore(ctx context.Context, filter string, sequence uint64) error {
 	if sequence <= 1 || filter == "" { // to the server, these mean no limit
-		return 0, nil
+		return nil
 	}
-	var response struct{ Purged uint64 }
-	err = g.broker.call(ctx, "STREAM.PURGE."+g.stream, fields{"filter": filter, "seq": sequence}, &response)
-	return response.Purged, err
+	return g.broker.call(ctx, "STREAM.PURGE."+g.stream, fields{"filter": filter, "seq": sequence}, nil)
 }
 
 // DeleteGroup deletes the progress and the dead letters of a group. After ErrUnavailable a
@@ -189,13 +187,9 @@ func (g *storedGroup) delete(ctx context.Context) error {
 			return err
 		}
 	}
-	defer g.announce(eventDeleted)
+	defer func() { _ = g.broker.conn.Publish(g.wakeSubject(eventDeleted), nil) }() // the owner also polls
 	return g.broker.call(ctx, "STREAM.DELETE."+g.stream, nil, nil)
 }
 
 // eventDeleted tells the owner of a group that the group was deleted.
 const eventDeleted = "deleted"
-
-func (g *storedGroup) announce(event string) {
-	_ = g.broker.conn.Publish(g.wakeSubject(event), nil) // consumers also poll
-}

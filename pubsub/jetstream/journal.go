@@ -212,7 +212,7 @@ func (j *journal) add(ctx context.Context, l link) error {
 		return errReplaced
 	}
 	if errors.Is(err, pubsub.ErrFull) { // make room for the next owner
-		_, purgeErr := j.purgeBefore(ctx, j.subject("journal"), j.snapshot)
+		purgeErr := j.purgeBefore(ctx, j.subject("journal"), j.snapshot)
 		return errors.Join(err, purgeErr)
 	}
 	return err
