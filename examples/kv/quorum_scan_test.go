@@ -59,7 +59,7 @@ func TestQuorumKeysExpireInTheStore(t *testing.T) {
 	require.Empty(t, value.Siblings)
 }
 
-// The store does not know when the values expire that were written beside a member of release 2.
+// The store does not know when the values expire that v0.2.0 has stored.
 func TestQuorumScanLeavesOutExpiredValuesOfRelease2(t *testing.T) {
 	for _, names := range [][]string{{"a"}, {"a", "b"}, {"a", "b", "c"}, {"a", "b", "c", "d", "e"}} {
 		synctest.Test(t, func(t *testing.T) {
