@@ -3,17 +3,12 @@ package retry
 import (
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
+	"runtime"
 	"strings"
 	"sync"
+	"weak"
 )
-
-// uncertainMark is set in the header of a response if another attempt of the write may have made its
-// change. An outer round tripper of this package reads it, and so does the request that follows a
-// redirect, to which http.Client passes only the response. The mark has no values and is no valid
-// name, so it is never sent or received.
-const uncertainMark = "retry: uncertain write"
 
 var errEarlierAttempt = errors.New("the outcome of an earlier attempt is unknown")
 
@@ -32,7 +27,7 @@ func newUnkeyedWrite(req *http.Request) *unkeyedWrite {
 	if safeMethod(req.Method) || !idempotent(req) || sendsKey(req) {
 		return nil
 	}
-	if isMarkedUncertain(req.Response) {
+	if afterUncertainAttempt.contains(req.Response) {
 		return &unkeyedWrite{uncertain: errEarlierAttempt}
 	}
 	return &unkeyedWrite{}
@@ -40,14 +35,6 @@ func newUnkeyedWrite(req *http.Request) *unkeyedWrite {
 
 func sendsKey(req *http.Request) bool {
 	return strings.TrimSpace(req.Header.Get(KeyHeader)) != "" || strings.TrimSpace(req.Header.Get(otherKeyHeader)) != ""
-}
-
-func isMarkedUncertain(resp *http.Response) bool {
-	if resp == nil {
-		return false
-	}
-	_, ok := resp.Header[uncertainMark]
-	return ok
 }
 
 func (w *unkeyedWrite) beginAttempt() {
@@ -74,13 +61,13 @@ func (w *unkeyedWrite) endAttempt(req *http.Request, resp *http.Response, err er
 		}
 	case resp.StatusCode >= http.StatusInternalServerError:
 		w.uncertain = &StatusError{resp.StatusCode, resp.Header}
-	case resp.StatusCode < http.StatusMultipleChoices, isMarkedUncertain(resp): // a hedge can discard a success
+	case resp.StatusCode < http.StatusMultipleChoices, afterUncertainAttempt.contains(resp): // a hedge can discard a success
 		w.uncertain = errEarlierAttempt
 	}
 }
 
 // result returns what the caller gets in place of the final response or error. If the change may have been
-// made, a conflict becomes ErrConflict, and a response after which the write can go on gets uncertainMark.
+// made, a conflict becomes ErrConflict, and a response after which the write can go on is remembered.
 func (w *unkeyedWrite) result(resp *http.Response, err error) (*http.Response, error) {
 	if w == nil {
 		return resp, err
@@ -108,9 +95,42 @@ func (w *unkeyedWrite) result(resp *http.Response, err error) (*http.Response, e
 		advice := fmt.Sprintf("status %d; read the data to find out", status)
 		return nil, &ExhaustedError{Attempts: attempts, Last: uncertain, Cause: ErrConflict, progress: maybeSent, advice: advice}
 	case resp != nil && status >= http.StatusTemporaryRedirect && status < http.StatusInternalServerError:
-		header := http.Header{uncertainMark: nil}
-		maps.Copy(header, resp.Header)
-		resp.Header = header
+		afterUncertainAttempt.add(resp)
 	}
 	return resp, err
+}
+
+// afterUncertainAttempt has the responses to writes whose change another attempt may have made. An outer round
+// tripper of this package looks there, and so does the request that follows a redirect. Only the response
+// reaches them, and it has no field for that: other layers replace its Request and Body, and callers
+// read and forward its Header.
+var afterUncertainAttempt = responseSet{members: map[weak.Pointer[http.Response]]bool{}}
+
+// A responseSet forgets a response when nothing else refers to it. Its methods are safe for concurrent use.
+type responseSet struct {
+	mu      sync.Mutex
+	members map[weak.Pointer[http.Response]]bool
+}
+
+func (s *responseSet) add(resp *http.Response) {
+	key := weak.Make(resp)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.members[key] = true
+	runtime.AddCleanup(resp, s.remove, key)
+}
+
+func (s *responseSet) remove(key weak.Pointer[http.Response]) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	delete(s.members, key)
+}
+
+func (s *responseSet) contains(resp *http.Response) bool {
+	if resp == nil {
+		return false
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.members[weak.Make(resp)]
 }

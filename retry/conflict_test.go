@@ -144,6 +144,21 @@ func TestUncertainAttemptCountsUntilTheWriteEnds(t *testing.T) {
 	}
 }
 
+// Callers copy and log a header with code such as values[0].
+func TestUncertainWriteLeavesTheHeaderAsItWasReceived(t *testing.T) {
+	for name, through := range repeatingLayers {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newServer(responseLost, answer{status: 404, header: map[string]string{"Server": "shop"}})
+				resp, err := through(s).RoundTrip(request(t, "DELETE", ""))
+				require.NoError(t, err)
+				require.NoError(t, resp.Body.Close())
+				require.Equal(t, http.Header{"Server": {"shop"}}, resp.Header)
+			})
+		})
+	}
+}
+
 func TestConflictNamesBothAttempts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, err := retrying(newServer(responseLost, answer{status: 412})).RoundTrip(request(t, "PUT", "2"))
