@@ -51,17 +51,9 @@ func (b *Balancer) redirectTarget(req *http.Request) *backend {
 		return be
 	}
 	for _, be := range b.order {
-		if isSameHost(withoutFinalDot(be.name), withoutFinalDot(address)) {
+		if isSameHost(be.name, address) {
 			return be
 		}
 	}
 	return nil
-}
-
-// withoutFinalDot turns an address such as "a.example.:80" into "a.example:80".
-func withoutFinalDot(address string) string {
-	if colon := strings.LastIndexByte(address, ':'); colon > 0 && address[colon-1] == '.' {
-		return address[:colon-1] + address[colon:]
-	}
-	return address
 }

@@ -74,20 +74,19 @@ func TestRoundTripperServesOneHost(t *testing.T) {
 
 func TestRedirectGoesWhereItWasMeantToGo(t *testing.T) {
 	for location, want := range map[string]string{
-		"/new":                       "first:80 public.test",
-		"https://ORDERS.test/":       "first:80 ORDERS.test",
-		"https://public.test/":       "first:80 public.test",
-		"http://leader:80/":          "leader:80 leader:80",
-		"http://LEADER/":             "leader:80 LEADER",
-		"https://leader/":            "leader:443 leader",
-		"http://[fd00::1]:8080/":     "[fd00::1]:8080 [fd00::1]:8080",
-		"http://from.srv.test:8080/": "from.srv.test.:8080 from.srv.test:8080",
-		"http://leader:8080/":        "",
-		"http://files.test/?sig=1":   "",
+		"/new":                     "first:80 public.test",
+		"https://ORDERS.test/":     "first:80 ORDERS.test",
+		"https://public.test/":     "first:80 public.test",
+		"http://leader:80/":        "leader:80 leader:80",
+		"http://LEADER/":           "leader:80 LEADER",
+		"https://leader/":          "leader:443 leader",
+		"http://[fd00::1]:8080/":   "[fd00::1]:8080 [fd00::1]:8080",
+		"http://leader:8080/":      "",
+		"http://files.test/?sig=1": "",
 	} {
 		t.Run(location, func(t *testing.T) {
 			all := []lb.Backend{{Name: "first:80"}}
-			for _, name := range []string{"leader:80", "leader:443", "[fd00::1]:8080", "from.srv.test.:8080"} {
+			for _, name := range []string{"leader:80", "leader:443", "[fd00::1]:8080"} {
 				all = append(all, lb.Backend{Name: name, Priority: 1})
 			}
 			var reached []string
