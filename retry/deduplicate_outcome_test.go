@@ -277,3 +277,49 @@ func TestHandlerDoesNotBeginAfterItsClaimWasTakenOver(t *testing.T) {
 		require.Equal(t, "order 1: tea", post(t.Context(), paused, "k", "tea").Body.String())
 	})
 }
+
+// A tenantStore counts the calls whose context lacks the tenant of the request.
+type tenantStore struct {
+	retry.Store
+	withoutTenant atomic.Int64
+}
+
+type tenantKey struct{}
+
+func (s *tenantStore) Replace(ctx context.Context, key string, old, value []byte, ttl time.Duration) (bool, error) {
+	if ctx.Value(tenantKey{}) == nil {
+		s.withoutTenant.Add(1)
+	}
+	return s.Store.Replace(ctx, key, old, value, ttl)
+}
+
+func TestStoreGetsTheValuesOfTheRequestWhenAKeyIsFreedLater(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := &tenantStore{Store: &outageStore{Store: sharedStore(), from: 3, length: 30 * time.Second, kind: "refuses"}}
+		s := &shop{serve: func(w http.ResponseWriter, _ *http.Request) { refuse(w) }}
+		d := deduplicate(t, s, retry.DeduplicateConfig{Store: store})
+		ctx := context.WithValue(t.Context(), tenantKey{}, "a")
+		post(ctx, d, "k", "tea")
+		time.Sleep(time.Minute)
+		s.serve = nil
+		require.Equal(t, "order 2: tea", post(ctx, d, "k", "tea").Body.String())
+		require.Zero(t, store.withoutTenant.Load())
+	})
+}
+
+// The first server has lost its key, and still tries to free it when the second one has taken it.
+func TestServerDoesNotFreeTheKeyOfAnotherRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		store := sharedStore()
+		cutOff := &outageStore{Store: store, from: 2, length: 30 * time.Second, kind: "refuses"}
+		s := &shop{takes: time.Minute}
+		first, second := deduplicate(t, s, retry.DeduplicateConfig{Store: cutOff}), deduplicate(t, s, retry.DeduplicateConfig{Store: store})
+		require.Equal(t, http.StatusServiceUnavailable, post(t.Context(), first, "k", "tea").Code)
+		go post(t.Context(), second, "k", "tea")
+		synctest.Wait()
+		require.Positive(t, first.Stats().Buffered, "the first server is still trying")
+		require.Equal(t, "order 1: tea", post(t.Context(), second, "k", "tea").Body.String())
+		require.Zero(t, first.Stats().Buffered)
+		require.EqualValues(t, 1, s.orders.Load())
+	})
+}
