@@ -81,7 +81,7 @@ func (db database) handleFee(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusCreated)
 	case errors.Is(err, errRefused):
 		http.Error(w, "the account is empty", http.StatusPaymentRequired)
-	case commits && !errors.Is(err, errConflict):
+	case commits: // even if err matches errConflict, which can be from an earlier attempt
 		http.Error(w, "the fee may have been charged", http.StatusServiceUnavailable)
 	default:
 		w.Header().Set("Retry-After", "1")

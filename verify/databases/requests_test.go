@@ -27,6 +27,7 @@ func TestRepeatedRequestsTakeEffectOnce(t *testing.T) {
 		"bad requests":   testBadRequests,
 		"with a Store":   testStore,
 		"lost commit":    testLostCommitBehindAStore,
+		"late commit":    testLateCommitAfterAConflict,
 	})
 }
 
@@ -118,6 +119,30 @@ func testLostCommitBehindAStore(t *testing.T, f fixture) {
 	require.Equal(t, http.StatusServiceUnavailable, postFee(t.Context(), replica, "key"))
 	require.Equal(t, http.StatusConflict, postFee(t.Context(), replica, "key"))
 	require.Equal(t, 1, f.debited(t))
+}
+
+// An expiring context ends as if its deadline had passed.
+type expiring struct{ context.Context }
+
+func (c expiring) Err() error {
+	if c.Context.Err() != nil {
+		return context.DeadlineExceeded
+	}
+	return nil
+}
+
+// After a deadline, the error of retry.Run also matches the conflict of the attempt before.
+func testLateCommitAfterAConflict(t *testing.T, f fixture) {
+	pgtest.Exec(t, f.url, `
+		CREATE SEQUENCE updates;
+		CREATE FUNCTION deadlock_once() RETURNS trigger LANGUAGE plpgsql AS
+			'BEGIN IF nextval(''updates'') = 1 THEN RAISE deadlock_detected; END IF; RETURN NEW; END';
+		CREATE TRIGGER deadlock_once BEFORE UPDATE ON accounts FOR EACH ROW EXECUTE FUNCTION deadlock_once()`)
+	response := httptest.NewRecorder()
+	f.handleFee(response, httptest.NewRequestWithContext(expiring{f.endingBeforeAnswer(t, "COMMIT")}, http.MethodPost, "/", nil))
+	require.Equal(t, 1, f.debited(t))
+	require.Equal(t, http.StatusServiceUnavailable, response.Code)
+	require.Empty(t, response.Header().Get("Retry-After"), response.Body)
 }
 
 var stall = flag.Duration("stall", 600*time.Millisecond, "how long the database stalls; each request has a third of that")
