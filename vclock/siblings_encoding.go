@@ -125,7 +125,8 @@ type siblingJSON[T any] struct {
 // MarshalJSON returns the context and the values with their dots, such as
 // {"clock":{"a":2},"values":[{"dot":"a=2","value":"x"}]}. The values follow the rules of
 // encoding/json. It returns an error if a value is a string that is not valid UTF-8,
-// or a struct that has only unexported fields.
+// or a struct that has only unexported fields. It also returns one if a struct inherits MarshalJSON or
+// MarshalText from a type such as time.Time, and that method would leave out an exported field that is set.
 //
 // A program that lacks a field of T drops it from JSON without an error, and the replicas then keep
 // different values under one dot. So give all replicas a new field before you set it. The binary
@@ -138,7 +139,16 @@ func (s Siblings[T]) MarshalJSON() ([]byte, error) {
 		}
 		encoded.Values[i] = siblingJSON[T]{Dot: v.dot, Value: v.value}
 	}
-	return json.Marshal(encoded)
+	data, err := json.Marshal(encoded)
+	if err != nil {
+		return nil, err
+	}
+	for _, v := range s.values {
+		if err := binaryvalue.CheckJSON(v.value); err != nil {
+			return nil, fmt.Errorf("vclock: JSON would change the value of write %v: %w", v.dot, err)
+		}
+	}
+	return data, nil
 }
 
 // losesDataInJSON recognizes values that encoding/json changes without an error.

@@ -3,6 +3,7 @@ package vclock_test
 import (
 	"encoding/json"
 	"fmt"
+	"net/netip"
 	"runtime"
 	"testing"
 	"testing/synctest"
@@ -75,6 +76,56 @@ func TestJSONThatWouldLoseDataIsAnError(t *testing.T) {
 	}
 	require.ErrorIs(t, json.Unmarshal([]byte(`{"milk":2}`), &binary), vclock.ErrCorrupt)
 	require.Equal(t, 1, binary.Len())
+}
+
+type meeting struct {
+	time.Time
+	Name string
+}
+
+type declaredMeeting struct{ meeting }
+
+func (m declaredMeeting) MarshalJSON() ([]byte, error) { return json.Marshal([]any{m.Time, m.Name}) }
+
+func TestJSONRefusesAFieldThatAnEmbeddedTypeHides(t *testing.T) {
+	type host struct {
+		netip.Addr // has only MarshalText
+		Name       string
+	}
+	type skipping struct {
+		time.Time
+		Cache meeting `json:"-"`
+	}
+	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
+	party := meeting{now, "party"}
+	for name, row := range map[string]struct {
+		value     any
+		isRefused bool
+	}{
+		"MarshalJSON":                 {party, true},
+		"MarshalText":                 {host{netip.IPv6Loopback(), "web"}, true},
+		"pointer":                     {&party, true},
+		"embedded twice":              {struct{ meeting }{party}, true},
+		"field":                       {struct{ Next meeting }{party}, true},
+		"collections":                 {map[string][]any{"ann": {1, party}}, true},
+		"only the embedded field set": {meeting{Time: now}, false},
+		"declared method":             {declaredMeeting{party}, false},
+		"skipped field":               {skipping{now, party}, false},
+		"named field":                 {struct{ At, Until time.Time }{now, now}, false},
+		"bytes":                       {[]byte("milk"), false},
+		"nil":                         {nil, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			var s vclock.Siblings[any]
+			s.Put("a", vclock.Clock{}, row.value)
+			data, err := json.Marshal(s)
+			if row.isRefused {
+				require.ErrorContains(t, err, "without the field Name", "%s", data)
+			} else {
+				require.NoError(t, err)
+			}
+		})
+	}
 }
 
 func TestContextOfDecodedSiblingsDoesNotKeepTheValues(t *testing.T) {
