@@ -14,12 +14,11 @@ import (
 
 // The peers follow gossip. The Store starts with an empty list, so it is not ready before gossip is.
 // Set MinMembers above the number of nodes that can start without data at the same time, so that a list
-// of that length has a node with the data. The cost is that a node starts only while that many members run.
+// of that length has a node with the data. The cost is that a node becomes ready only while that many run.
 func ExampleStore_SetPeers() {
 	const minMembers = 2
 	ctx, network := context.Background(), mem.NewNetwork()
-	stores := make(chan *replicate.Store[*crdt.GCounter], 2)
-	var running sync.WaitGroup
+	var nodes []*replicate.Store[*crdt.GCounter]
 	for _, name := range []string{"a", "b"} {
 		t := must(network.Join(name))
 		defer t.Close()
@@ -27,27 +26,24 @@ func ExampleStore_SetPeers() {
 		defer cluster.Close()
 		defer cluster.Leave(context.Background()) // otherwise the others see a crash
 
-		running.Go(func() { // only because both nodes share this process
-			starts := must(replicate.Start(crdt.NewGCounter, replicate.Config{
-				Transport: t, Service: "starts", StrictReady: true,
-				Storage: raft.NewMemoryStorage(), // on disk: wal.Open
-			}))
-			stores <- starts
-			go followGossip(ctx, starts, cluster, minMembers)
-			check(starts.Ready(ctx))
-			check(starts.Update(ctx, "all", func(n *crdt.GCounter) { n.Add(1) }))
-			check(starts.Wait(ctx, 1))
-		})
+		views := must(replicate.Start(crdt.NewGCounter, replicate.Config{
+			Transport: t, Service: "views", StrictReady: true,
+			Storage: raft.NewMemoryStorage(), // on disk: wal.Open
+		}))
+		defer views.Close()
+		go followGossip(ctx, views, cluster, minMembers)
+		nodes = append(nodes, views)
 	}
-	running.Wait()
-	close(stores)
-	for starts := range stores {
-		check(starts.View(ctx, "all", func(n *crdt.GCounter) { fmt.Println(n.Value(), "starts") }))
-		check(starts.Close())
+	for _, views := range nodes {
+		check(countPage(ctx, views, "/home")) // a request, which waits for Ready
+		check(views.Wait(ctx, 1))
+	}
+	for _, views := range nodes {
+		check(views.View(ctx, "/home", func(n *crdt.GCounter) { fmt.Println(n.Value(), "views") }))
 	}
 	// Output:
-	// 2 starts
-	// 2 starts
+	// 2 views
+	// 2 views
 }
 
 // followGossip makes the members the peers of the Store. Until the Store is ready, it skips lists

@@ -79,8 +79,7 @@ func (p presenceSite) boot(t *sim.Transport) {
 
 // connect gives a node that has just started its user.
 func (p presenceSite) connect(node, user string) {
-	p.NoError(p.nodes[node].Ready(p.within(time.Minute)))
-	p.NoError(p.nodes[node].Delete(p.ctx, node))
+	p.NoError(forgetUsers(p.within(time.Minute), p.nodes[node], node))
 	p.userOf[node] = user
 	p.publish(node)
 }
