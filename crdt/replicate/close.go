@@ -15,7 +15,8 @@ const handoverTime = 2 * time.Second
 //
 // Without a Storage, Close waits up to 2 s until one peer has the updates and deletions of this node. It
 // returns an error if no peer is known to have received them, also if the node has no peers. To wait
-// longer, or for more peers, call Wait first.
+// longer, or for more peers, call Wait first. Close does not check that this peer still runs, or that
+// a peer has the updates of other nodes. So stop a node only while another one is ready.
 func (s *Store[S]) Close() error {
 	s.mu.Lock()
 	s.isClosing = true
