@@ -20,6 +20,7 @@ func TestReplicate(t *testing.T) {
 	flags, err := replicate.Start(crdt.NewEWFlag, replicate.Config{Transport: node, Service: "flags", Peers: []string{"b"}})
 	require.NoError(t, err)
 	defer flags.Close()
+	defer flags.SetPeers(nil) // or Close would wait for b
 	require.NoError(t, flags.Update(t.Context(), "dark", func(f *crdt.EWFlag) { f.Enable() }))
 	collector := metrics.New()
 	require.NoError(t, collector.Add("flags", flags))
