@@ -3,6 +3,7 @@ package pubsub
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"runtime"
 	"slices"
@@ -104,6 +105,37 @@ func TestOutageBehindABreakerMakesNoDeadLetters(t *testing.T) {
 		require.Less(t, len(w.after(20*time.Minute)), 50*40, "the waits grow")
 		require.Zero(t, f.status().Unsettled()+f.status().DeadLetters)
 	})
+}
+
+// Each probe of a breaker uses up a delivery, and in a small backlog the same messages are the probes.
+func TestPostponeKeepsASmallBacklogThroughAnOutageBehindABreaker(t *testing.T) {
+	errDown := errors.New("the database is down")
+	for _, backlog := range []int{1, 3} {
+		t.Run(fmt.Sprint(backlog), func(t *testing.T) {
+			withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {
+				f.addMany(backlog, "")
+				guard, err := breaker.New(breaker.Config{})
+				require.NoError(t, err)
+				end := time.Now().Add(10 * time.Minute)
+				w := startWorker(f.Log, Group{}, func(ctx context.Context, _ Message) error {
+					err := breaker.Run(ctx, guard, func(context.Context) error {
+						if time.Now().Before(end) {
+							return errDown
+						}
+						return nil
+					})
+					if errors.Is(err, errDown) {
+						return Postpone(err, 10*time.Second)
+					}
+					return err
+				})
+				defer w.stop()
+				w.after(15 * time.Minute)
+				require.NotZero(t, guard.Stats().Opened)
+				require.Zero(t, f.status().Unsettled()+f.status().DeadLetters)
+			})
+		})
+	}
 }
 
 func TestWaitingMessagesDelayNoOthers(t *testing.T) {
