@@ -143,9 +143,10 @@ func (s Siblings[T]) MarshalJSON() ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	for _, v := range s.values {
-		if err := binaryvalue.CheckJSON(v.value); err != nil {
-			return nil, fmt.Errorf("vclock: JSON would change the value of write %v: %w", v.dot, err)
+	for i := range encoded.Values {
+		v := &encoded.Values[i]
+		if err := binaryvalue.CheckJSON(&v.Value); err != nil {
+			return nil, fmt.Errorf("vclock: JSON would change the value of write %v: %w", v.Dot, err)
 		}
 	}
 	return data, nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/netip"
 	"runtime"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -87,6 +88,18 @@ type declaredMeeting struct{ meeting }
 
 func (m declaredMeeting) MarshalJSON() ([]byte, error) { return json.Marshal([]any{m.Time, m.Name}) }
 
+// encoding/json calls a method with a pointer receiver only for a value that has an address.
+type pointerMeeting struct {
+	time.Time
+	Name string
+}
+
+func (m *pointerMeeting) MarshalJSON() ([]byte, error) { return json.Marshal([]any{m.Time, m.Name}) }
+
+type room struct{ Floor int }
+
+func (r *room) MarshalText() ([]byte, error) { return fmt.Append(nil, r.Floor), nil }
+
 func TestJSONRefusesAFieldThatAnEmbeddedTypeHides(t *testing.T) {
 	type host struct {
 		netip.Addr // has only MarshalText
@@ -96,18 +109,31 @@ func TestJSONRefusesAFieldThatAnEmbeddedTypeHides(t *testing.T) {
 		time.Time
 		Cache meeting `json:"-"`
 	}
+	type namedRoom struct {
+		room
+		Name string
+	}
 	now := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	party := meeting{now, "party"}
 	for name, row := range map[string]struct {
 		value     any
 		isRefused bool
 	}{
-		"MarshalJSON":                 {party, true},
-		"MarshalText":                 {host{netip.IPv6Loopback(), "web"}, true},
-		"pointer":                     {&party, true},
-		"embedded twice":              {struct{ meeting }{party}, true},
-		"field":                       {struct{ Next meeting }{party}, true},
-		"collections":                 {map[string][]any{"ann": {1, party}}, true},
+		"MarshalJSON":           {party, true},
+		"MarshalText":           {host{netip.IPv6Loopback(), "web"}, true},
+		"pointer":               {&party, true},
+		"embedded twice":        {struct{ meeting }{party}, true},
+		"field":                 {struct{ Next meeting }{party}, true},
+		"collections":           {map[string][]any{"ann": {1, party}}, true},
+		"declared, in a map":    {map[string]pointerMeeting{"ann": {now, "party"}}, true},
+		"inherited, in a slice": {[]namedRoom{{room{1}, "hall"}}, true},
+		"declared, in a slice":  {[]pointerMeeting{{now, "party"}}, false},
+		"inherited, in a map":   {map[string]namedRoom{"ann": {room{1}, "hall"}}, false},
+		"two embedded encoders": {struct {
+			netip.Addr
+			netip.Prefix
+			At meeting
+		}{At: party}, true},
 		"only the embedded field set": {meeting{Time: now}, false},
 		"declared method":             {declaredMeeting{party}, false},
 		"skipped field":               {skipping{now, party}, false},
@@ -126,6 +152,28 @@ func TestJSONRefusesAFieldThatAnEmbeddedTypeHides(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestJSONUsesAPointerMethodOfTheValue(t *testing.T) {
+	var s vclock.Siblings[pointerMeeting]
+	s.Put("a", vclock.Clock{}, pointerMeeting{Name: "party"})
+	data, err := json.Marshal(s)
+	require.NoError(t, err)
+	require.Contains(t, string(data), "party")
+}
+
+func TestJSONDoesNotSearchPlainValues(t *testing.T) {
+	type item struct {
+		Name  string
+		Added time.Time
+		Parts []item
+	}
+	var s vclock.Siblings[[]item]
+	items := slices.Repeat([]item{{Name: "milk", Added: time.Unix(1, 0)}}, 1000)
+	s.Put("a", vclock.Clock{}, items)
+	plain := testing.AllocsPerRun(1, func() { _, _ = json.Marshal(items) })
+	checked := testing.AllocsPerRun(1, func() { _, _ = s.MarshalJSON() })
+	require.Less(t, checked-plain, float64(len(items)))
 }
 
 func TestContextOfDecodedSiblingsDoesNotKeepTheValues(t *testing.T) {

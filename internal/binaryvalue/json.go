@@ -3,21 +3,27 @@ package binaryvalue
 import (
 	"fmt"
 	"reflect"
+	"sync"
 )
 
 // CheckJSON returns an error if encoding/json leaves out a field that is set, because its struct
 // inherits MarshalJSON or MarshalText. Call it after json.Marshal, which refuses a value that contains itself.
-func CheckJSON[T any](v T) error { return checkJSON(reflect.ValueOf(v), 0) }
+// The value must have had an address there, as in a slice.
+func CheckJSON[T any](v *T) error { return checkJSON(reflect.ValueOf(v).Elem(), 0) }
 
 func checkJSON(r reflect.Value, depth int) error {
-	if !r.IsValid() || depth > maxDepth || !canContainStruct(r.Type()) {
+	if !r.IsValid() || depth > maxDepth || !canContainInheritance(r.Type()) {
 		return nil
 	}
 	if r.Kind() == reflect.Pointer || r.Kind() == reflect.Interface {
 		return checkJSON(r.Elem(), depth+1)
 	}
+	receiver := r.Type()
+	if r.CanAddr() { // encoding/json ignores methods with a pointer receiver for other values, as in a map
+		receiver = reflect.PointerTo(receiver)
+	}
 	for _, encoder := range []method{marshalJSON, marshalText} { // in the order of encoding/json
-		if encoder.isIn(r.Type()) {
+		if _, ok := encoder(receiver); ok {
 			if !mayInherit(r.Type(), encoder) {
 				return nil
 			}
@@ -39,11 +45,11 @@ func checkJSON(r reflect.Value, depth int) error {
 func checkFieldsInJSON(r reflect.Value, inherited method, depth int) error {
 	for i := range r.NumField() {
 		f := r.Type().Field(i)
-		if !f.IsExported() && !f.Anonymous || f.Tag.Get("json") == "-" || r.Field(i).IsZero() {
+		if !isInJSON(f) || r.Field(i).IsZero() {
 			continue
 		}
 		if inherited != nil && (!f.Anonymous || !inherited.isIn(f.Type)) {
-			return fmt.Errorf("%s inherits a method that would save it without the field %s; declare MarshalJSON and UnmarshalJSON", r.Type(), f.Name)
+			return fmt.Errorf("%s inherits a method that would save it without the field %s; declare MarshalJSON with a value receiver, and UnmarshalJSON", r.Type(), f.Name)
 		}
 		if err := checkJSON(r.Field(i), depth+1); err != nil {
 			return err
@@ -52,9 +58,13 @@ func checkFieldsInJSON(r reflect.Value, inherited method, depth int) error {
 	return nil
 }
 
+func isInJSON(f reflect.StructField) bool {
+	return (f.IsExported() || f.Anonymous) && f.Tag.Get("json") != "-"
+}
+
 // mayInherit reports whether a type can have a method from an embedded field.
 func mayInherit(t reflect.Type, m method) bool {
-	if t.Kind() != reflect.Struct {
+	if t.Kind() != reflect.Struct || !m.isIn(t) {
 		return false
 	}
 	for i := range t.NumField() {
@@ -65,14 +75,35 @@ func mayInherit(t reflect.Type, m method) bool {
 	return false
 }
 
-// canContainStruct spares checkJSON a visit to each byte of a slice.
-func canContainStruct(t reflect.Type) bool {
-	if t.Kind() == reflect.Slice || t.Kind() == reflect.Array {
-		t = t.Elem()
+// inheritingTypes holds the result of canContainInheritance for each reflect.Type.
+var inheritingTypes sync.Map
+
+// canContainInheritance spares checkJSON a visit to values in which no struct can inherit an encoder.
+func canContainInheritance(t reflect.Type) bool {
+	can, ok := inheritingTypes.Load(t)
+	if !ok {
+		can = reachesInheritance(t, map[reflect.Type]bool{})
+		inheritingTypes.Store(t, can)
 	}
+	return can.(bool)
+}
+
+func reachesInheritance(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] {
+		return false
+	}
+	seen[t] = true
 	switch t.Kind() {
-	case reflect.Struct, reflect.Pointer, reflect.Interface, reflect.Slice, reflect.Array, reflect.Map:
+	case reflect.Interface:
 		return true
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return reachesInheritance(t.Elem(), seen)
+	case reflect.Struct:
+		for i := range t.NumField() {
+			if f := t.Field(i); isInJSON(f) && reachesInheritance(f.Type, seen) {
+				return true
+			}
+		}
 	}
-	return false
+	return mayInherit(t, marshalJSON) || mayInherit(t, marshalText)
 }
