@@ -33,12 +33,19 @@ func retryWaitsAndKeepsTheOrder(f *fixture) {
 	group.Backoff = retry.Constant(moment)
 	c := f.consume(group, nil)
 	d := c.want(1)
-	for i, err := range []error{errHandler, fmt.Errorf("wrapped: %w", retry.After(errHandler, 2*moment))} {
+	for i, failure := range []struct {
+		err  error
+		wait time.Duration
+	}{
+		{errHandler, moment},
+		{fmt.Errorf("wrapped: %w", retry.After(errHandler, 2*moment)), 2 * moment},
+		{retry.After(errHandler, 0), moment},
+	} {
 		failed := time.Now()
-		d.result <- err
+		d.result <- failure.err
 		d = c.want(1)
 		equal(f, "Delivery", d.Delivery, i+2)
-		if got, want := time.Since(failed), time.Duration(i+1)*moment; got < want-time.Millisecond {
+		if got, want := time.Since(failed), failure.wait; got < want-time.Millisecond {
 			f.Errorf("retry after %v, want %v", got, want)
 		}
 	}

@@ -30,7 +30,7 @@ func TestLogThroughRoutineOperations(t *testing.T) {
 			world:  w,
 			remote: oneOf(w.random, true, false),
 			maxAge: oneOf(w.random, time.Hour, day, 7*day),
-			group:  pubsub.Group{Name: "workers", Concurrent: 64, Grace: oneOf(w.random, 0, 10*time.Second)},
+			group:  pubsub.Group{Name: "workers", Concurrent: 64, Backoff: retry.Constant(time.Second), Grace: oneOf(w.random, 0, 10*time.Second)},
 			model:  &deliveries{t: t},
 		}
 		w.note("remote: %t, MaxAge %v, Grace %v, round trip %v", q.remote, q.maxAge, q.group.Grace, w.trip)
