@@ -29,7 +29,7 @@ func (fixedLog) Status(ctx context.Context, topic, _ string) (pubsub.Status, err
 		<-ctx.Done()
 		return pubsub.Status{}, ctx.Err()
 	}
-	return pubsub.Status{Waiting: 1, Leased: 2, Retrying: 3, DeadLetters: 4, Dropped: 5, Consumers: 6, BlockedKeys: 7, Delayed: 8, WindowFull: true}, nil
+	return pubsub.Status{Waiting: 1, Leased: 2, Retrying: 3, DeadLetters: 4, Dropped: 5, Consumers: 6, BlockedKeys: 7, Delayed: 8, ExpiredDeadLetters: 9, WindowFull: true}, nil
 }
 
 func TestLagOfConsumers(t *testing.T) {
