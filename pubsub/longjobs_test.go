@@ -260,7 +260,7 @@ func TestDeadLetterNamesMaxRunIfThatEndedTheHandler(t *testing.T) {
 	}
 }
 
-// The settings are those of ExampleGroup_retryForDays, with one day instead of three. The topic has room
+// The settings are those of Example_webhooks, with one day instead of three. The topic has room
 // for less than two days.
 func TestLimitOfAgeKeepsATopicFreeOfADeadKey(t *testing.T) {
 	withLog(t, LogConfig{MaxBytes: 96 << 10}, func(t *testing.T, f *fixture) {
