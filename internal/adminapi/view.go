@@ -60,9 +60,16 @@ func (s *Status) readiness() string {
 // String returns "yes", or "no" with the first reasons.
 func (a Answer) String() string {
 	const shown = 3
+	var notes []string
+	if len(a.Unchecked) > 0 {
+		notes = append(notes, "not checked: "+Names(a.Unchecked))
+	}
+	if len(a.Unavailable) > 0 {
+		notes = append(notes, "unavailable while this node is down: "+Names(a.Unavailable))
+	}
 	switch {
-	case a.OK && len(a.Unchecked) > 0:
-		return "yes (not checked: " + Names(a.Unchecked) + ")"
+	case a.OK && len(notes) > 0:
+		return "yes (" + strings.Join(notes, "; ") + ")"
 	case a.OK:
 		return "yes"
 	case len(a.Reasons) > shown:
