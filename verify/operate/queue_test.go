@@ -91,6 +91,30 @@ func TestQueueIsBackedUpAndRepaired(t *testing.T) {
 	c.awaitHandled("one precious three four")
 }
 
+func TestQueueIsRestoredAfterTheLossOfItsDisk(t *testing.T) {
+	c := newCluster(t, "queue", "a")
+	c.start("", "a")
+	c.send("mail", "one", "bad-two", "three")
+	c.await(0, `mail +send +1 +0 +1\n`, "parley queue list -addr $a")
+
+	// Back up a Log.
+	c.run(1, "needs a token", "PARLEY_TOKEN= parley backup queue.backup -part jobs -addr $a")
+	c.run(0, "Saved", "parley backup queue.backup -part jobs -addr $a")
+	c.run(0, "has the backup", "parley queue restore queue.backup trial; rm -r trial")
+	c.send("mail", "lost")
+
+	// Restore a Log.
+	c.run(1, "not empty", "parley queue restore queue.backup a")
+	c.loseDisk("a")
+	c.run(1, "cut short", "head -c 100 queue.backup | parley queue restore - a")
+	c.run(0, "has the backup", "parley queue restore queue.backup a")
+	c.start("-fixed", "a")
+	c.await(0, "Redelivered 1", "parley queue redeliver mail send -addr $a")
+	c.awaitHandled("bad-two")
+	c.run(0, "", "parley queue move mail send oldest -yes -addr $a")
+	c.awaitHandled("bad-two one bad-two three")
+}
+
 // connectToQueue makes this process the node "reader".
 func (c *cluster) connectToQueue() *pubsub.Client {
 	node := closed(c.T, must(tcp.Listen("reader", c.nodes["reader"].peer, tcp.Config{
