@@ -166,6 +166,22 @@ func TestOffsetsThatKafkaUsesAgainAreDeliveredAgain(t *testing.T) {
 	})
 }
 
+func TestAskedWaitIsNotShorterThanTheBackoff(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		c.produce(numbered(0, 1, 1)...)
+		repair := time.Now().Add(time.Minute)
+		p := c.start(pubsub.Group{MaxDeliveries: 2, Backoff: retry.Constant(time.Minute)}, func(context.Context, pubsub.Message) error {
+			if time.Now().Before(repair) {
+				return retry.After(errors.New("throttled"), 0)
+			}
+			return nil
+		})
+		settle()
+		time.Sleep(time.Minute)
+		require.Equal(t, []int{0}, p.numbers())
+	})
+}
+
 func TestFailingKeysStopAPartitionBeforeItsMetadataIsTooLong(t *testing.T) {
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		const n = 6000
