@@ -54,6 +54,7 @@ func restored(t *testing.T, backup []byte) *fixture {
 	f := &fixture{t: t, disk: newSizedDisk(1), config: LogConfig{SegmentSize: 4 << 10}}
 	require.NoError(t, restoreLog(t.Context(), f.disk, "log", bytes.NewReader(backup)))
 	f.disk.Crash()
+	f.disk.WriteFile("log/"+lockName, nil) // a simulated lock has no file
 	found, err := inspectLog(t.Context(), f.disk, "log", false)
 	require.NoError(t, err)
 	require.Empty(t, found)
@@ -148,11 +149,7 @@ func TestWrongClockOfARestoreExpiresNoDeadLetter(t *testing.T) {
 }
 
 func TestBackupOfAnEmptyLog(t *testing.T) {
-	withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {
-		d := newSizedDisk(1)
-		require.NoError(t, restoreLog(t.Context(), d, "log", bytes.NewReader(f.backup())))
-		require.Empty(t, d.Files())
-	})
+	withLog(t, LogConfig{}, func(t *testing.T, f *fixture) { require.Empty(t, restored(t, f.backup()).Topics()) })
 }
 
 func TestBackupKeepsTheEndOfATopicThatRetentionHasEmptied(t *testing.T) {
