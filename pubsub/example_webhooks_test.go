@@ -18,7 +18,8 @@ import (
 
 // This example sends webhooks. The key of a message is its receiver, so each receiver gets its events in
 // order, and one that is down does not stop the others. A webhook is retried for three days, and then is
-// a dead letter for three more. After the repair of a receiver, this command sends its dead letters again:
+// a dead letter for three more. If the process serves admin.Queue, this command sends the dead letters of a
+// repaired receiver again. One that is older than three days gets a single attempt.
 //
 //	parley queue redeliver hooks webhooks -message-key acme
 //
@@ -69,8 +70,8 @@ func postHook(client *http.Client, urls map[string]string) pubsub.Handler {
 		ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 		defer cancel()
 		req, err := http.NewRequestWithContext(ctx, http.MethodPost, urls[m.Key], bytes.NewReader(m.Value))
-		if err != nil {
-			return retry.Permanent(err)
+		if err != nil { // its text has the URL, which can be a secret
+			return retry.Permanent(errors.New("the URL of the receiver is invalid"))
 		}
 		req.Header.Set("Content-Type", "application/json")
 		req.Header.Set("Webhook-Id", m.Headers["parley.id"])
