@@ -13,6 +13,9 @@ import (
 //   - The open Log has had it for that long, by the monotonic clock.
 //   - It is from before OpenLog, and two clocks agree: the present wall clock, and the time of the group's
 //     last record before OpenLog plus the time since OpenLog.
+//
+// Each check of a group with dead letters writes a record. Otherwise that time would stand still for a group
+// that is idle or stopped by MaxDeadLetters, and each restart would begin the ages again.
 
 const (
 	// checksPerAge divides MaxDeadLetterAge into the precision of the expiry.
@@ -53,9 +56,12 @@ func (a *letterAges) observe(letter uint64, now, maxAge int64) {
 
 // expireDeadLetters runs until the log is closed.
 func (l *Log) expireDeadLetters() {
-	for l.wait(context.Background(), min(l.config.MaxDeadLetterAge/checksPerAge, time.Minute), nil, nil) == nil {
+	for {
 		for _, t := range l.allTopics() {
 			l.expireDeadLettersOf(t.name)
+		}
+		if l.wait(context.Background(), min(l.config.MaxDeadLetterAge/checksPerAge, time.Minute), nil, nil) != nil {
+			return
 		}
 	}
 }
@@ -90,6 +96,7 @@ func (g *storedGroup) expireDeadLetters() (count int, err error) {
 	for more && err == nil && g.topic.log.openCtx.Err() == nil {
 		err = g.updateAndSync(context.Background(), func(now int64) (err error) {
 			defer g.releaseBlocksIfIdle()
+			g.state.Touch()
 			var old []uint64
 			old, more, err = g.findOldLetters(now)
 			for _, number := range old {

@@ -91,15 +91,51 @@ func TestExpiryEndsTheStopAtMaxDeadLetters(t *testing.T) {
 	})
 }
 
+func TestExpiryEndsTheStopAtMaxDeadLettersDespiteRestarts(t *testing.T) {
+	for name, uptime := range map[string]time.Duration{"always up": letterAge / 4, "up for a second": time.Second} {
+		t.Run(name, func(t *testing.T) {
+			withExpiry(t, LogConfig{MaxDeadLetters: 2}, func(t *testing.T, f *fixture) {
+				f.addDeadLetters(2)
+				f.add(1, "healthy")
+				var handled []string
+				for start := 1; start <= 6; start++ {
+					require.NoError(t, f.Close())
+					time.Sleep(letterAge/4 - uptime)
+					require.NoError(t, f.reopen())
+					w := startWorker(f.Log, Group{Lease: time.Hour}, succeed)
+					handled = append(handled, w.after(uptime)...)
+					w.stop()
+					if start <= 3 {
+						require.Empty(t, handled)
+					}
+				}
+				require.Equal(t, []string{"3/1"}, handled)
+			})
+		})
+	}
+}
+
 func TestDeadLettersExpireDespiteFrequentRestarts(t *testing.T) {
 	withExpiry(t, LogConfig{}, func(_ *testing.T, f *fixture) {
 		f.addDeadLetters(maxExpiryStep + 1)
 		for range 6 {
 			f.wantLettersAfter(letterAge/6-time.Second, maxExpiryStep+1)
-			f.writeProgress()
 			f.crashAndReopen()
 		}
 		f.wantLettersAfter(letterAge/6, 0)
+	})
+}
+
+func TestDeadLettersExpireOnAFullDisk(t *testing.T) {
+	withExpiry(t, LogConfig{}, func(t *testing.T, f *fixture) {
+		f.addDeadLetters(10)
+		f.disk.SetCapacity(f.disk.Used() + 128<<10)
+		for f.tryAdd("") == nil {
+		}
+		f.wantLettersAfter(letterAge-time.Second, 10)
+		f.wantLettersAfter(letterAge/4, 0)
+		f.consumeBriefly(Group{}, succeed)
+		require.Zero(t, f.status().Unsettled())
 	})
 }
 
