@@ -54,9 +54,17 @@ func retryWaitsAndKeepsTheOrder(f *fixture) {
 }
 
 func retryDoesNotStopTheGroup(f *fixture) {
+	longWaitHoldsOnlyItsKey(f, retry.After(errHandler, math.MaxInt64))
+}
+
+func postponementDoesNotStopTheGroup(f *fixture) {
+	longWaitHoldsOnlyItsKey(f, pubsub.Postpone(errHandler, math.MaxInt64))
+}
+
+func longWaitHoldsOnlyItsKey(f *fixture, result error) {
 	f.append("k", "k")
 	c := f.consume(newGroup(1), nil)
-	c.want(1).result <- retry.After(errHandler, math.MaxInt64)
+	c.want(1).result <- result
 	c.wantNothing()
 	c.stop()
 	f.restart()
