@@ -51,7 +51,7 @@ func fetchBackup(url string, h *history) (d download) {
 	d.known = maps.Clone(h.messages)
 	h.mu.Unlock()
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Post(url, "application/json", strings.NewReader("{}"))
+	response, err := client.Post(url, "application/json", strings.NewReader(`{"part":"jobs"}`))
 	if d.err = err; err == nil {
 		defer response.Body.Close()
 		d.data, d.err = io.ReadAll(response.Body)
