@@ -127,6 +127,7 @@ type siblingJSON[T any] struct {
 // encoding/json. It returns an error if a value is a string that is not valid UTF-8,
 // or a struct that has only unexported fields. It also returns one if a struct inherits MarshalJSON or
 // MarshalText from a type such as time.Time, and that method would leave out an exported field that is set.
+// The search for such a struct ends when it is 100 fields, elements and pointers deep.
 //
 // A program that lacks a field of T drops it from JSON without an error, and the replicas then keep
 // different values under one dot. So give all replicas a new field before you set it. The binary

@@ -162,6 +162,23 @@ func TestJSONUsesAPointerMethodOfTheValue(t *testing.T) {
 	require.Contains(t, string(data), "party")
 }
 
+func TestJSONSavesATreeWhoseNodesEmbedTheirParent(t *testing.T) {
+	type node struct {
+		*node    // encoding/json skips it
+		Value    any
+		Children []*node
+	}
+	root := &node{Value: "root"}
+	for i := range 10 {
+		root.Children = append(root.Children, &node{node: root, Value: i})
+	}
+	var s vclock.Siblings[*node]
+	s.Put("a", vclock.Clock{}, root)
+	data, err := json.Marshal(s)
+	require.NoError(t, err)
+	require.Contains(t, string(data), `{"Value":9,"Children":null}`)
+}
+
 func TestJSONDoesNotSearchPlainValues(t *testing.T) {
 	type item struct {
 		Name  string

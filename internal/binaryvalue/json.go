@@ -1,6 +1,7 @@
 package binaryvalue
 
 import (
+	"errors"
 	"fmt"
 	"reflect"
 	"sync"
@@ -9,11 +10,22 @@ import (
 // CheckJSON returns an error if encoding/json leaves out a field that is set, because its struct
 // inherits MarshalJSON or MarshalText. Call it after json.Marshal, which refuses a value that contains itself.
 // The value must have had an address there, as in a slice.
-func CheckJSON[T any](v *T) error { return checkJSON(reflect.ValueOf(v).Elem(), 0) }
+//
+// The whole search ends at the first part that is too deep. That can be a cycle through a field
+// that encoding/json skips, and its paths are too many to visit.
+func CheckJSON[T any](v *T) error {
+	if err := checkJSON(reflect.ValueOf(v).Elem(), 0); !errors.Is(err, errTooDeep) {
+		return err
+	}
+	return nil
+}
 
 func checkJSON(r reflect.Value, depth int) error {
-	if !r.IsValid() || depth > maxDepth || !canContainInheritance(r.Type()) {
+	if !r.IsValid() || !canContainInheritance(r.Type()) {
 		return nil
+	}
+	if depth > maxDepth {
+		return errTooDeep
 	}
 	if r.Kind() == reflect.Pointer || r.Kind() == reflect.Interface {
 		return checkJSON(r.Elem(), depth+1)
