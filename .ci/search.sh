@@ -79,6 +79,7 @@ step_long() {
 	go test -count=1 -timeout 1h ./lb -run '^TestFailover' -exhaustive
 	go test -count=1 -timeout 1h ./pubsub -run '^TestRefusedAppendCostsTheSame' -pubsub.backlog 1000000
 	go test -count=1 -timeout 1h ./pubsub/internal/group -run '^TestNeedsBefore' -group.backlog 1000000
+	go -C verify test -count=1 -timeout 1h ./pubsub -run '^TestBackupsOfALogThatIsKilled$' -backup.kills 30
 	go -C pubsub/jetstream test -count=1 -timeout 1h -parallel 8 . -faults 500
 	search_kafka
 	need redis-server redis-server
