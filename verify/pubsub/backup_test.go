@@ -1,14 +1,13 @@
+//go:build !at_474f0b2
+
 package pubsub_test
 
 import (
 	"bytes"
 	"context"
 	"flag"
-	"fmt"
 	"io"
-	"log/slog"
 	"maps"
-	"net"
 	"net/http"
 	"os"
 	"strings"
@@ -18,26 +17,10 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/admin"
 	"github.com/parley-go/parley/pubsub"
 )
 
 var backupKills = flag.Int("backup.kills", 6, "the `number` of kills during backups")
-
-// serveAdmin prints the URL of the backups of a log.
-func serveAdmin(broker *pubsub.Log) error {
-	handler, err := admin.New(admin.Config{Authorize: admin.Loopback, Logger: slog.New(slog.DiscardHandler)}, admin.Queue("jobs", broker))
-	if err != nil {
-		return err
-	}
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		return err
-	}
-	go http.Serve(listener, handler)
-	fmt.Printf("http://%s/v1/backup\n", listener.Addr())
-	return nil
-}
 
 // A download is a backup, or the part of it that has arrived before a kill.
 type download struct {

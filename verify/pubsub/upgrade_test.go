@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/assert"
@@ -18,12 +19,13 @@ import (
 	"github.com/parley-go/parley/transport/tcp"
 )
 
-// releasedCommit is v0.17.0, from which a rolling upgrade must work.
-const releasedCommit = "474f0b2"
-
-// buildReleased builds these tests with the released library, and returns the path of the program.
-// So this package can use only names that the release has too.
+// buildReleased builds these tests with the last release, and returns the path of the program. So a file
+// that uses a newer name needs the build constraint !at_COMMIT, with the commit of that release.
 func buildReleased(t *testing.T) string {
+	list, err := os.ReadFile("../../.ci/releases")
+	require.NoError(t, err)
+	releases := strings.Fields(string(list))
+	releasedCommit := releases[len(releases)-1]
 	dir := t.TempDir()
 	archive, err := exec.Command("git", "-C", "../..", "archive", releasedCommit).Output()
 	if err != nil {
@@ -31,7 +33,8 @@ func buildReleased(t *testing.T) string {
 	}
 	require.NoError(t, os.CopyFS(filepath.Join(dir, "verify", "peer"), os.DirFS(".")))
 	program := filepath.Join(dir, "program")
-	for _, cmd := range []*exec.Cmd{exec.Command("tar", "-xf", "-"), exec.Command("go", "-C", "verify", "test", "-c", "-trimpath", "-o", program, "./peer")} {
+	build := exec.Command("go", "-C", "verify", "test", "-c", "-trimpath", "-tags", "at_"+releasedCommit, "-o", program, "./peer")
+	for _, cmd := range []*exec.Cmd{exec.Command("tar", "-xf", "-"), build} {
 		cmd.Dir, cmd.Stdin, cmd.Env = dir, bytes.NewReader(archive), append(os.Environ(), "GOWORK=off")
 		output, err := cmd.CombinedOutput()
 		require.NoError(t, err, "%s", output)
