@@ -90,7 +90,8 @@ func Connections(self string, s tcp.Stats) []Problem {
 		foreignNodes(self, s),
 		refusal(untrusted, "this node refuses the certificate of ", "compare the authorities, the certificates and the clocks of both sides"),
 		refusal(refusing, "the connections of this node are refused by ", "compare the certificates, the names and the clocks of both sides"),
-		refusal(denied, "Config.Allow of this node refuses calls or messages of ", "correct Allow, or stop the sender"),
+		refusal(denied, "because of Config.Allow or a client's certificate, this node refuses calls or messages of ",
+			"correct Allow, give the sender the certificate of a node, or stop the sender"),
 	)
 }
 

@@ -122,10 +122,10 @@ func TestLog(t *testing.T) {
 	eventually(t, "a has noticed all", func() bool { return !peerStats(a, "b").Up && a.Stats().Refused == 1 })
 	require.NoError(t, a.Close())
 	for _, want := range []string{
-		`level=INFO msg="peer connected" node=a peer=b`,
-		`level=INFO msg="peer disconnected" node=a peer=b cause="read: closed by the peer"`,
-		`level=WARN msg="dial failed" node=a peer=unknown error="resolve: no node \"unknown\""`,
-		`level=WARN msg="connection refused" node=a address=127.0.0.1:`,
+		`level=INFO msg="tcp: peer connected" node=a peer=b`,
+		`level=INFO msg="tcp: peer disconnected" node=a peer=b cause="read: closed by the peer"`,
+		`level=WARN msg="tcp: dial failed" node=a peer=unknown error="resolve: no node \"unknown\""`,
+		`level=WARN msg="tcp: connection refused" node=a address=127.0.0.1:`,
 	} {
 		require.Contains(t, log.String(), want)
 	}

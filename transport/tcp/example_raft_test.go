@@ -14,15 +14,16 @@ import (
 	"github.com/parley-go/parley/transport/tcp"
 )
 
-// Clients may only propose and query. Votes and appends are one-way messages, so Allow keeps them
-// from clients. Package raft itself refuses a change of members that a client asks for.
+// Clients may only propose and query. Votes and appends are one-way messages, which the certificate of
+// a client does not permit. Allow also keeps them from other certificates, such as that of a removed node,
+// and closes the other services. Package raft itself refuses a change of members that a client asks for.
 func Example_clientsMayOnlyPropose() {
 	authority, err := tcp.NewAuthority()
 	if err != nil {
 		log.Fatal(err)
 	}
 	members := []string{"a"}
-	member := listenWithTLS(authority, "a", tcp.Config{
+	member := listenWithTLS(authority.Issue, "a", tcp.Config{
 		Allow: func(peer, service string, oneWay bool) bool {
 			return slices.Contains(members, peer) || service == "raft" && !oneWay
 		},
@@ -37,7 +38,7 @@ func Example_clientsMayOnlyPropose() {
 	}
 	defer node.Close()
 
-	app := listenWithTLS(authority, "app", tcp.Config{
+	app := listenWithTLS(authority.IssueClient, "app", tcp.Config{
 		Resolve: func(string) (string, error) { return member.Addr().String(), nil },
 	})
 	defer app.Close()
@@ -58,8 +59,8 @@ func Example_clientsMayOnlyPropose() {
 }
 
 // listenWithTLS starts a node with a new certificate.
-func listenWithTLS(authority *tcp.Authority, name string, config tcp.Config) *tcp.Transport {
-	credentials, err := authority.Issue(name)
+func listenWithTLS(issue func(string) (tcp.Credentials, error), name string, config tcp.Config) *tcp.Transport {
+	credentials, err := issue(name)
 	if err != nil {
 		log.Fatal(err)
 	}

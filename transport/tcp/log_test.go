@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	stdlog "log"
 	"log/slog"
 	"net"
 	"os"
@@ -88,6 +89,34 @@ func TestLastingFailureIsOneWarningInTenMinutes(t *testing.T) {
 	})
 }
 
+func TestWithoutALoggerOnlyFailuresGoToTheDefault(t *testing.T) {
+	var log bytes.Buffer
+	defer stdlog.SetFlags(stdlog.Flags()) // slog.SetDefault changes package log, too
+	defer stdlog.SetOutput(stdlog.Writer())
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelDebug})))
+	synctest.Test(t, func(t *testing.T) {
+		var network pipeNetwork
+		c := newCluster(t, plain)
+		a, b := c.join("a", network.attach("a", tcp.Config{})), c.join("b", network.attach("b", tcp.Config{}))
+		for range 2 {
+			require.NoError(t, call(t, a, "b"))
+			time.Sleep(6 * time.Minute) // the idle connection closes
+		}
+		require.NoError(t, b.Close())
+		synctest.Wait()
+		require.Empty(t, log.String())
+
+		for range 500 {
+			require.Error(t, call(t, a, "b"))
+			time.Sleep(time.Second)
+		}
+		require.NoError(t, a.Close())
+		require.Equal(t, 1, strings.Count(log.String(), "\n"), log.String())
+		require.Contains(t, log.String(), `level=WARN msg="tcp: dial failed" node=a peer=b`)
+	})
+}
+
 func TestFailedDialIsRepeatedWhileTheLogBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var network pipeNetwork
@@ -112,9 +141,7 @@ func TestCertificatesAreReadWhileTheLogBlocks(t *testing.T) {
 		dir, log := t.TempDir(), &blockedLog{opened: make(chan struct{})}
 		c, err := newCluster(t, mutualTLS).authority.Issue("a")
 		require.NoError(t, err)
-		for name, content := range map[string][]byte{"authority.crt": c.Authority, "node.crt": c.Certificate, "node.key": c.Key} {
-			require.NoError(t, os.WriteFile(filepath.Join(dir, name), content, 0o600))
-		}
+		writeFiles(t, dir, c)
 		config, err := tcp.LoadTLS(dir, slog.New(slog.NewTextHandler(log, nil)))
 		require.NoError(t, err)
 		require.NoError(t, os.Remove(filepath.Join(dir, "node.key")))

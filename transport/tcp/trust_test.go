@@ -5,8 +5,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -21,6 +23,56 @@ import (
 )
 
 const day = 24 * time.Hour
+
+func TestCertificateOfAClientPermitsOnlyCalls(t *testing.T) {
+	for name, allow := range map[string]func(string, string, bool) bool{
+		"without Allow": nil, "with an Allow that accepts all": func(string, string, bool) bool { return true },
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := newCluster(t, mutualTLS)
+			credentials, err := c.authority.IssueClient("web")
+			require.NoError(t, err)
+			config, err := credentials.TLS()
+			require.NoError(t, err)
+			var log strings.Builder
+			node := c.join("node", tcp.Config{Allow: allow, Logger: slog.New(slog.NewTextHandler(&log, nil))})
+			web := c.join("web", tcp.Config{TLS: config})
+			handled := make(chan string, 10)
+			for _, receiver := range []*tcp.Transport{node, web} {
+				receiver.Receive("vote", func(from string, _ []byte) { handled <- from })
+			}
+
+			for _, body := range [][]byte{nil, make([]byte, 1<<20)} {
+				for _, to := range []string{"node", "web"} { // a client gains nothing by using the receiver's name
+					require.NoError(t, web.Send(to, "vote", body))
+					_, err := web.Call(t.Context(), to, "echo", body)
+					require.NoError(t, err)
+				}
+			}
+			eventually(t, "all messages are denied", func() bool { return peerStats(node, "web").Denied == 2 && peerStats(web, "web").Denied == 2 })
+			require.Empty(t, handled)
+			require.NoError(t, call(t, node, "web"))
+			require.NoError(t, node.Send("web", "vote", nil))
+			require.Equal(t, "node", <-handled)
+			require.NoError(t, web.Certificate().Problem)
+			require.NoError(t, node.Close())
+			require.Equal(t, 1, strings.Count(log.String(), "level=WARN"))
+			require.Contains(t, log.String(), `peer=web service=vote error="the sender has the certificate of a client"`)
+		})
+	}
+}
+
+func TestOwnCertificateNeedNotBeTheFirst(t *testing.T) {
+	c := newCluster(t, mutualTLS)
+	config := issueTLS(t, c.authority, "a")
+	config.Certificates = slices.Concat(issueTLS(t, c.authority, "www").Certificates, config.Certificates)
+	given := slices.Clone(config.Certificates)
+	a, b := c.join("a", tcp.Config{TLS: config}), c.join("b", tcp.Config{})
+	require.NoError(t, call(t, b, "a"))
+	require.NoError(t, call(t, a, "b"))
+	require.NoError(t, a.Certificate().Problem)
+	require.Equal(t, given, config.Certificates)
+}
 
 func TestAllowDecidesForEachCallAndMessage(t *testing.T) {
 	withAndWithoutTLS(t, func(t *testing.T, c *cluster) {

@@ -13,7 +13,6 @@ import (
 	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport"
-	"github.com/parley-go/parley/transport/tcp"
 )
 
 type emptyMachine struct{}
@@ -30,16 +29,11 @@ func TestNonMemberOfPBFTMayOnlySubmitRequests(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	var lockedOut atomic.Bool
-	transports, keys := map[string]*tcp.Transport{}, map[string]ed25519.PrivateKey{}
-	config := tcp.Config{
-		Plaintext: true,
-		Resolve:   func(name string) (string, error) { return transports[name].Addr().String(), nil },
-		Allow:     func(peer, _ string, _ bool) bool { return peer != "other" || !lockedOut.Load() },
-	}
+	keys := map[string]ed25519.PrivateKey{}
+	transports := listenWithTLS(t, func(peer, _ string, _ bool) bool { return peer != "other" || !lockedOut.Load() }, "a", "b", "c", "d", "removed")
 	addParties := func(names ...string) map[string]ed25519.PublicKey {
 		publicKeys := map[string]ed25519.PublicKey{}
 		for _, name := range names {
-			transports[name] = closing(t, must(tcp.Listen(name, "127.0.0.1:0", config)))
 			public, private, err := ed25519.GenerateKey(nil)
 			require.NoError(t, err)
 			publicKeys[name], keys[name] = public, private
@@ -53,15 +47,19 @@ func TestNonMemberOfPBFTMayOnlySubmitRequests(t *testing.T) {
 			Group: group, Key: keys[name], Transport: transports[name], Storage: raft.NewMemoryStorage(), StateMachine: emptyMachine{},
 		})))
 	}
-	other := transports["other"]
-	client := closing(t, must(pbft.Connect(other, group, keys["other"])))
+	client := closing(t, must(pbft.Connect(transports["other"], group, keys["other"])))
 
 	_, err := client.Propose(ctx, nil)
 	require.NoError(t, err, "a signed request")
 
+	for name := range group.Members {
+		require.Zero(t, denied(transports[name]), "a client needs no one-way message")
+	}
+
+	removed := transports["removed"]
 	rejected := nodes["a"].Stats().Rejected
-	require.NoError(t, other.Send("a", "pbft/g", nil), "votes are one-way messages")
-	_, err = other.Call(ctx, "a", "pbft-peer/g", nil)
+	require.NoError(t, removed.Send("a", "pbft/g", nil), "votes are one-way messages")
+	_, err = removed.Call(ctx, "a", "pbft-peer/g", nil)
 	require.ErrorIs(t, err, transport.ErrDenied, "a fetch of the state")
 	require.Greater(t, nodes["a"].Stats().Rejected, rejected, "the message, which was handled before the call")
 

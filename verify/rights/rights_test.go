@@ -1,5 +1,5 @@
 // Package rights checks the table of SECURITY.md, which says what a non-member can do in each
-// protocol. Packages raft and raft/lease have tests of their own.
+// protocol, and what a client's certificate permits. Packages raft and raft/lease test their own rows.
 package rights
 
 import (
@@ -19,6 +19,7 @@ import (
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/lease"
 	"github.com/parley-go/parley/ratelimit/shared"
 	"github.com/parley-go/parley/ring"
 	"github.com/parley-go/parley/transport"
@@ -66,6 +67,94 @@ func TestOnlyAllowStopsANonMember(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestClientsWorkWithTheirCertificate(t *testing.T) {
+	for name, try := range map[string]attempt{
+		"raft": propose, "lease": acquire, "pubsub": deleteTopic, "quorum": writeKey, "cache": readCachedKey,
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodes := listenWithTLS(t, nil, "member")
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			defer cancel()
+			require.NoError(t, try(ctx, t, nodes["member"], nodes["other"]))
+			require.Zero(t, denied(nodes["member"]))
+		})
+	}
+}
+
+func TestClientDoesNotJoinTheGossip(t *testing.T) {
+	nodes := listenWithTLS(t, nil, "member")
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	require.ErrorIs(t, joinGossip(ctx, t, nodes["member"], nodes["other"]), context.DeadlineExceeded)
+	require.Eventually(t, func() bool { return denied(nodes["member"]) > 0 }, time.Minute, time.Millisecond)
+}
+
+func TestWhoCanLeadARaftNode(t *testing.T) {
+	lockOut := func(peer, _ string, _ bool) bool { return peer != "removed" } // as in docs/tls.md
+	for name, test := range map[string]struct {
+		sender string
+		voters []string
+		allow  func(string, string, bool) bool
+		leads  bool
+	}{
+		"client":                          {sender: "other", voters: []string{"member"}},
+		"client of an empty node":         {sender: "other"},
+		"removed node":                    {sender: "removed", voters: []string{"member"}, leads: true},
+		"removed node that is locked out": {sender: "removed", voters: []string{"member"}, allow: lockOut},
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodes := listenWithTLS(t, test.allow, "member", "removed")
+			node := startRaft(t, nodes["member"], test.voters...)
+			const term = 100
+			heartbeat := []byte{2, 0, 3, 0, term}
+			require.NoError(t, nodes[test.sender].Send("member", "raft", heartbeat))
+			require.Eventually(t, func() bool { return node.Status().Term >= term || denied(nodes["member"]) > 0 }, time.Minute, time.Millisecond)
+			require.Equal(t, test.leads, node.Status().Term >= term)
+		})
+	}
+}
+
+// listenWithTLS starts transports for some nodes, and for "other" with the certificate of a client.
+func listenWithTLS(t *testing.T, allow func(string, string, bool) bool, names ...string) map[string]*tcp.Transport {
+	authority, nodes := must(tcp.NewAuthority()), map[string]*tcp.Transport{}
+	resolve := func(name string) (string, error) { return nodes[name].Addr().String(), nil }
+	listen := func(name string, credentials tcp.Credentials) {
+		nodes[name] = closing(t, must(tcp.Listen(name, "127.0.0.1:0", tcp.Config{TLS: must(credentials.TLS()), Resolve: resolve, Allow: allow})))
+	}
+	for _, name := range names {
+		listen(name, must(authority.Issue(name)))
+	}
+	listen("other", must(authority.IssueClient("other")))
+	return nodes
+}
+
+func denied(node *tcp.Transport) (n uint64) {
+	for _, peer := range node.Stats().Peers {
+		n += peer.Denied
+	}
+	return n
+}
+
+func startRaft(t *testing.T, node transport.Transport, voters ...string) *raft.Node {
+	return closing(t, must(raft.Start(raft.Config{Transport: node, Storage: raft.NewMemoryStorage(), StateMachine: emptyMachine{}, Voters: voters})))
+}
+
+func propose(ctx context.Context, t *testing.T, member, other transport.Transport) error {
+	startRaft(t, member, "member")
+	_, err := must(raft.Connect(other, "member")).Propose(ctx, make([]byte, 100<<10))
+	return err
+}
+
+func acquire(ctx context.Context, t *testing.T, member, other transport.Transport) error {
+	host := closing(t, must(raft.NewHost(raft.HostConfig{Transport: member})))
+	closing(t, must(lease.Start(host, lease.Config{Storage: raft.NewMemoryStorage(), Voters: []string{"member"}})))
+	held, err := closing(t, must(lease.Connect(other, "member"))).Acquire(ctx, "job")
+	if err == nil {
+		held.Release()
+	}
+	return err
 }
 
 func connect(t *testing.T, allow func(string, string, bool) bool) (member, other *tcp.Transport) {
