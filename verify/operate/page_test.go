@@ -89,7 +89,17 @@ func startShop(t *testing.T) *shop {
 
 func TestPage(t *testing.T) {
 	s := startShop(t)
-	handler := must(admin.New(admin.Config{Node: "shop-0", Authorize: admin.Token(token), Logger: slog.New(slog.DiscardHandler)}, s.parts...))
+	var sentEarly atomic.Bool
+	anyoneMayRead := func(r *http.Request) (string, error) {
+		if r.Method != http.MethodGet {
+			return admin.Token(token)(r)
+		}
+		if strings.Contains(r.Header.Get("Authorization"), "half") {
+			sentEarly.Store(true)
+		}
+		return "reader", nil
+	}
+	handler := must(admin.New(admin.Config{Node: "shop-0", Authorize: anyoneMayRead, Logger: slog.New(slog.DiscardHandler)}, s.parts...))
 	server := httptest.NewServer(http.StripPrefix("/admin", handler))
 	defer server.Close()
 	b := openBrowser(t, server.URL+"/admin/")
@@ -122,7 +132,10 @@ func TestPage(t *testing.T) {
 	b.click("#confirm")
 	b.waitFor("#result", "needs a token")
 	b.checkWidth(400, "dialog")
-	evaluate[string](b, fmt.Sprintf(`document.querySelector("#token").value = %q`, token))
+	b.typeToken("half")
+	evaluate[bool](b, `refresh().then(() => true)`)
+	require.False(t, sentEarly.Load())
+	b.typeToken(token)
 	b.click("#confirm")
 	b.waitFor("#result", "^Redelivered 3 dead letters")
 	b.click("#cancel")
@@ -167,6 +180,61 @@ func TestPage(t *testing.T) {
 	evaluate[bool](b, fmt.Sprintf(`fetch("%s/v1/queue/delete-topic", {method: "POST", mode: "no-cors", body: '{"topic":"mail"}'}).then(() => true)`, victim.URL))
 	require.Equal(t, http.StatusForbidden, <-codes)
 	require.Len(t, s.queue.Topics(), 2)
+}
+
+func TestPageWithAToken(t *testing.T) {
+	s := startShop(t)
+	var secret atomic.Pointer[string]
+	var requests atomic.Int32
+	setSecret := func(text string) { secret.Store(&text) }
+	setSecret(token)
+	authorize := func(r *http.Request) (string, error) {
+		requests.Add(1)
+		return admin.Token(*secret.Load())(r)
+	}
+	server := httptest.NewServer(must(admin.New(admin.Config{Node: "shop-0", Authorize: authorize, Logger: slog.New(slog.DiscardHandler)}, s.parts...)))
+	defer server.Close()
+	const asks, isStale = `document.querySelector("dialog").open`, `document.querySelector("main").classList.contains("stale")`
+
+	t.Log("The page shows nothing but the reason, and sends nothing while the user types.")
+	b := openBrowser(t, server.URL)
+	b.waitFor("#result", "^this request needs a token$")
+	b.waitFor("main", `^The node refuses to show its status: this request needs a token\s*$`)
+	b.checkWidth(400, "token")
+	b.typeToken("wrong €")
+	evaluate[bool](b, `refresh().then(() => true)`)
+	require.EqualValues(t, 1, requests.Load())
+	b.click("#confirm")
+	b.waitFor("#result", "^the token is wrong$")
+	b.typeToken(token)
+	b.click("#confirm")
+	b.waitFor("#connection", "^live$")
+	b.waitFor("main", `(?s)^No problems.*daily-report`)
+	require.False(t, evaluate[bool](b, asks+"||"+isStale+`|| !document.querySelector("#json").hidden`))
+
+	t.Log("After the token has changed, the data is marked as old, also if the user cancels.")
+	setSecret("the next token €")
+	b.waitFor("#result", "^the token is wrong$")
+	b.click("#cancel")
+	b.waitFor("#connection", "^refused$")
+	b.waitFor("#headline", "refuses to show its status: the token is wrong$")
+	b.waitUntil(asks + "&&" + isStale)
+	b.checkWidth(1400, "token-changed")
+	b.typeToken("the next token €")
+	b.click("#confirm")
+	b.waitFor("#connection", "^live$")
+
+	t.Log("If the token changes during a question, the question stays and asks for it.")
+	b.click("[data-title=leases] button")
+	setSecret("the third token")
+	b.waitFor("#connection", "^refused$")
+	b.click("#confirm")
+	b.waitFor("#result", "^the token is wrong$")
+	b.waitFor("#question", "compactor")
+	b.typeToken("the third token")
+	b.click("#confirm")
+	b.waitUntil(`document.querySelector("#result").dataset.tone == "good"`)
+	b.waitFor("#connection", "^live$")
 }
 
 func TestPageOfTheLastNode(t *testing.T) {
@@ -220,6 +288,13 @@ func evaluate[T any](b browser, script string) T {
 func (b browser) click(selector string) {
 	b.t.Helper()
 	evaluate[bool](b, fmt.Sprintf(`document.querySelector(%q).click(), true`, selector))
+}
+
+// typeToken replaces the text of the token's field, which must have the focus.
+func (b browser) typeToken(text string) {
+	b.t.Helper()
+	require.True(b.t, evaluate[bool](b, `document.activeElement.id == "token" && document.activeElement.checkVisibility()`))
+	evaluate[string](b, fmt.Sprintf(`document.activeElement.value = %q`, text))
 }
 
 // waitFor waits until the visible text of an element matches a pattern.
