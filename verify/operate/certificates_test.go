@@ -69,8 +69,8 @@ func (c *cluster) awaitThrownOut(client *tcp.Transport) {
 }
 
 func TestReplaceTheAuthority(t *testing.T) {
-	c := startFilled(t, "raft", "app")
-	c.run(0, "", "parley certs -dir new a b c; mkdir both; cat certs/authority.crt new/authority.crt > both/authority.crt")
+	c := startFilled(t, "raft")
+	c.run(0, "", "parley certs -client app; parley certs -dir new a b c; mkdir both; cat certs/authority.crt new/authority.crt > both/authority.crt")
 	c.run(0, "", "cp both/authority.crt certs/app") // so that only the nodes can end its connections
 	app := c.connectWithOldKey()
 
@@ -91,8 +91,8 @@ func TestReplaceTheAuthority(t *testing.T) {
 }
 
 func TestStolenKeyIsLockedOutAtOnce(t *testing.T) {
-	c := startFilled(t, "raft", "app")
-	c.run(0, "", "parley certs -dir new a b c; cat new/authority.crt >> certs/app/authority.crt")
+	c := startFilled(t, "raft")
+	c.run(0, "", "parley certs -client app; parley certs -dir new a b c; cat new/authority.crt >> certs/app/authority.crt")
 	app := c.connectWithOldKey()
 
 	c.install("new/NODE/*")

@@ -126,6 +126,7 @@ func (c *cluster) connectToQueue() *pubsub.Client {
 
 func TestQueueReadersNoticeARestore(t *testing.T) {
 	c := newCluster(t, "queue", "a", "reader")
+	c.run(0, "client", "parley certs -renew -client reader")
 	client := c.connectToQueue()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*timeout)
 	defer cancel()
