@@ -77,7 +77,7 @@ func parseServeFlags(args []string, stderr io.Writer) (serveConfig, error) {
 		c.admin, err = parseAdminAddress(text)
 		return err
 	})
-	flags.StringVar(&c.tokenFile, "token-file", "", "`file` with the secret that allows changes and backups through -admin")
+	flags.StringVar(&c.tokenFile, "token-file", "", "`file` with the secret that the status, changes and backups of -admin need")
 	flags.StringVar(&c.certs, "certs", "", "`folder` with the certificate of this node, from kv certify or parley certs")
 	flags.BoolVar(&c.insecure, "insecure", false, "use no TLS between nodes, instead of -certs: anyone on the network can then read and change all data")
 	flags.Var((*cli.Keyword)(&c.mode), "mode", "`mode` ap uses quorums, without a leader; mode cp uses Raft; despite the names,\n"+

@@ -32,7 +32,11 @@ func writeIdentities(dir string, banks []string) error {
 		}
 	}
 	for name, key := range keys {
-		credentials, err := authority.Issue(name)
+		issue := authority.Issue
+		if _, isClient := group.Clients[name]; isClient {
+			issue = authority.IssueClient
+		}
+		credentials, err := issue(name)
 		if err != nil {
 			return err
 		}

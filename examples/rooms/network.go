@@ -12,7 +12,8 @@ import (
 	"github.com/parley-go/parley/transport/tcp"
 )
 
-// nodeCertificate is the name in the one certificate that all nodes share.
+// nodeCertificate is the name in the one certificate that all nodes share. It is a client's certificate,
+// because the nodes send no one-way messages.
 const nodeCertificate = "node"
 
 // verifyName lets a node take any address as its name, so a new node needs no new certificate.

@@ -29,7 +29,7 @@ func parseNodeFlags(args []string) (c nodeConfig, err error) {
 	flags.StringVar(&c.listen, "listen", "", "`address` at which other nodes reach this one, and its name")
 	flags.StringVar(&c.certificates, "certificates", "", "`directory` with the certificate that all nodes share")
 	flags.StringVar(&c.http, "http", ":8080", "`address` of the API and the probes; the default listens on all interfaces, without authentication")
-	flags.StringVar(&c.admin, "admin", "127.0.0.1:7070", "`address` of the status page; changes need $PARLEY_TOKEN")
+	flags.StringVar(&c.admin, "admin", "127.0.0.1:7070", "`address` of the status page, which needs $PARLEY_TOKEN if that is set, and is read-only otherwise")
 	flags.DurationVar(&c.drainDelay, "drain-delay", 5*time.Second, "`time` between the failure of /readyz and the stop")
 	voters := flags.String("leases", "", "`list` of all voters, as in a=host-a:7946,b=host-b:7946,c=host-c:7946")
 	if err := parseFlags(flags, args); err != nil {

@@ -19,7 +19,7 @@ func runVoter(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet("rooms voter", flag.ExitOnError)
 	config.RegisterFlags(flags)
 	httpAddress := flags.String("http", ":8080", "`address` of the probes; the default listens on all interfaces, without authentication")
-	adminAddress := flags.String("admin", "127.0.0.1:7070", "`address` of the status page; changes need $PARLEY_TOKEN")
+	adminAddress := flags.String("admin", "127.0.0.1:7070", "`address` of the status page, which needs $PARLEY_TOKEN if that is set, and is read-only otherwise")
 	if err := parseFlags(flags, args); err != nil {
 		return err
 	}
