@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/parley-go/parley/quorum"
 )
@@ -23,6 +24,7 @@ type faultyDisk struct {
 // diskFaults stay with a disk when its node restarts.
 type diskFaults struct {
 	writeDelay, readDelay atomic.Int64
+	nextResultDelay       atomic.Int64 // of the next Get, after it has read the record
 	reads                 atomic.Int64 // calls of Get
 	damaged               sync.Map     // the set of keys that cannot be read until they are written
 }
@@ -76,6 +78,7 @@ func (d faultyDisk) Get(key string) (quorum.Record, error) {
 	if err := d.check(key); err != nil {
 		return quorum.Record{}, err
 	}
+	defer time.Sleep(time.Duration(d.nextResultDelay.Swap(0)))
 	return d.Storage.Get(key)
 }
 

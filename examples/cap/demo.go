@@ -30,7 +30,7 @@ type store struct {
 var stores = []store{
 	{"raft", startRaft, false},
 	{"quorum.Store", startStore, false},
-	{"quorum.Siblings", startSiblings, true},
+	{"quorum.Siblings, W=1", startSiblings, true},
 	{"crdt/replicate", startCRDT, true},
 }
 

@@ -1,10 +1,10 @@
 // Package pebble keeps the data of a quorum store in a directory, and can hold far more keys than
 // fit into memory.
 //
-//	storage, err := pebble.Open("/var/lib/shop/quorum", pebble.Config{Logger: slog.Default()})
+//	storage, err := pebble.Open("/var/lib/shop/quorum", pebble.Config{})
 //	...
 //	defer storage.Close()
-//	store, err := quorum.Start(quorum.Config{Transport: t, Ring: r, Storage: storage, Logger: slog.Default()})
+//	store, err := quorum.Start(quorum.Config{Transport: t, Ring: r, Storage: storage})
 //	...
 //	defer store.Close()
 //

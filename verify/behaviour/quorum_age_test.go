@@ -62,7 +62,7 @@ func startWithOldKey(w *sim.World, names int) (nodes []*quorum.Siblings) {
 		if err := storage.Put("key", record); err != nil {
 			panic(err)
 		}
-		nodes = append(nodes, started(quorum.StartSiblings(quorum.Config{Transport: w.Join(name), Ring: members, Storage: storage})))
+		nodes = append(nodes, started(quorum.StartSiblings(quorum.Config{Transport: w.Join(name), Ring: members, Storage: storage, W: 1})))
 	}
 	for _, node := range nodes {
 		if err := node.Ready(w.T().Context()); err != nil {

@@ -113,7 +113,10 @@ type partitionResult struct {
 func drawCAP(w *sim.World) string {
 	r, ctx := &recorder{world: w}, w.T().Context()
 	stores, _ := startQuorum(r, "cp-", quorum.Start)
-	siblings, _ := startQuorum(r, "ap-", quorum.StartSiblings)
+	siblings, _ := startQuorum(r, "ap-", func(c quorum.Config) (*quorum.Siblings, error) {
+		c.W = 1
+		return quorum.StartSiblings(c)
+	})
 	_, err := stores["a"].Put(ctx, key, []byte("old"), quorum.Version{})
 	check(w, err)
 	check(w, siblings["a"].Put(ctx, key, []byte("old"), vclock.Clock{}))
@@ -143,7 +146,7 @@ func drawCAP(w *sim.World) string {
 	c.text(335, 128, plain, `1. A client writes "new" on a`)
 	c.text(620, 128, plain, "2. A client reads on c")
 	cp.draw(&c, 170, "Consistent (CP)", "quorum.Store")
-	ap.draw(&c, 224, "Available (AP)", "quorum.Siblings")
+	ap.draw(&c, 224, "Available (AP)", "quorum.Siblings, W=1")
 	return c.svg("A node that is cut off must either refuse or risk an old answer", 268)
 }
 
