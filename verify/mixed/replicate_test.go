@@ -93,7 +93,7 @@ func requireAllElements(t *testing.T, nodes map[string]*storeProcess) {
 	}
 }
 
-// A storeProcess runs TestStoreProcess in either release.
+// A storeProcess runs TestStoreProcess or TestSiblingsProcess in either release.
 type storeProcess struct {
 	t         *testing.T
 	command   *exec.Cmd
@@ -104,10 +104,14 @@ type storeProcess struct {
 }
 
 func startStoreProcess(t *testing.T, program, dir, name string, hasDisk bool) *storeProcess {
+	return startProcess(t, program, dir, "-test.run", "^TestStoreProcess$", "-store-node", name, fmt.Sprint("-store-disk=", hasDisk))
+}
+
+func startProcess(t *testing.T, program, dir string, args ...string) *storeProcess {
 	program, err := filepath.Abs(program)
 	require.NoError(t, err)
 	p := &storeProcess{t: t}
-	p.command = exec.Command(program, "-test.run", "^TestStoreProcess$", "-store-node", name, fmt.Sprint("-store-disk=", hasDisk))
+	p.command = exec.Command(program, args...)
 	p.command.Dir, p.command.Stderr = dir, os.Stderr
 	p.requests, err = p.command.StdinPipe()
 	require.NoError(t, err)
@@ -115,13 +119,16 @@ func startStoreProcess(t *testing.T, program, dir, name string, hasDisk bool) *s
 	require.NoError(t, err)
 	p.answers = bufio.NewScanner(answers)
 	require.NoError(t, p.command.Start())
-	t.Cleanup(func() {
-		if !p.isStopped {
-			_ = p.command.Process.Kill()
-			_ = p.command.Wait()
-		}
-	})
+	t.Cleanup(p.kill)
 	return p
+}
+
+func (p *storeProcess) kill() {
+	if !p.isStopped {
+		p.isStopped = true
+		_ = p.command.Process.Kill()
+		_ = p.command.Wait()
+	}
 }
 
 func (p *storeProcess) ask(request string) (string, error) {
@@ -153,18 +160,24 @@ func (p *storeProcess) stop() {
 	require.NoError(p.t, p.command.Wait())
 }
 
-// TestStoreProcess answers each line of its input. Files in its folder hold the addresses of the nodes.
-func TestStoreProcess(t *testing.T) {
-	if *storeNode == "" {
-		t.Skip("runs only as a process of another test")
-	}
-	transport, err := tcp.Listen(*storeNode, "127.0.0.1:0", tcp.Config{Plaintext: true, Resolve: func(name string) (string, error) {
+// listenWithFiles returns the transport of a node. Files in the working directory hold the addresses of the nodes.
+func listenWithFiles(t *testing.T, node string) *tcp.Transport {
+	transport, err := tcp.Listen(node, "127.0.0.1:0", tcp.Config{Plaintext: true, Resolve: func(name string) (string, error) {
 		address, err := os.ReadFile(name)
 		return string(address), err
 	}})
 	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(node, []byte(transport.Addr().String()), 0o600))
+	return transport
+}
+
+// TestStoreProcess answers each line of its input.
+func TestStoreProcess(t *testing.T) {
+	if *storeNode == "" {
+		t.Skip("runs only as a process of another test")
+	}
+	transport := listenWithFiles(t, *storeNode)
 	defer transport.Close()
-	require.NoError(t, os.WriteFile(*storeNode, []byte(transport.Addr().String()), 0o600))
 	config := replicate.Config{Transport: transport, Service: "sets", Peers: storeNodes, HistoryBytes: 256 << 10}
 	if *storeHasDisk {
 		log, err := wal.Open(*storeNode+".wal", wal.Config{})
