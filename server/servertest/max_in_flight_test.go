@@ -19,7 +19,7 @@ import (
 
 const (
 	fillerPrefix = "filler "
-	burstSize    = 3 * raft.MaxOutstanding // so that two sessions are in flight together, also if both must open first
+	burstSize    = 4 * raft.MaxOutstanding // so that two ids are in flight together, also if the second must open first
 	burstEvery   = 20                      // writes
 )
 
@@ -76,7 +76,7 @@ func (b *burstService) start(config server.Config) (servertest.Node, error) {
 		var burst sync.WaitGroup
 		defer burst.Wait()
 		burst.Go(func() { b.sendBurst(ctx, node.Server, key) })
-		time.Sleep(time.Microsecond) // so that the key finds the first session full
+		time.Sleep(time.Microsecond) // so that the key finds the window full
 		return write(ctx, key)
 	}
 	return node, err
@@ -116,7 +116,7 @@ func (b *burstService) sendBurst(ctx context.Context, s *server.Server, key stri
 	b.peaks = append(b.peaks, peak)
 }
 
-// runWithBursts returns how many bursts have had more commands in flight than one session allows.
+// runWithBursts returns how many bursts have had more commands in flight than one id allows.
 func runWithBursts(t *testing.T, seed uint64, maxInFlight int) (wide int) {
 	b := &burstService{maxInFlight: maxInFlight, applied: map[string]time.Time{}}
 	servertest.Run(t, seed, b.start)
@@ -126,24 +126,24 @@ func runWithBursts(t *testing.T, seed uint64, maxInFlight int) (wide int) {
 			wide++
 		}
 	}
-	t.Logf("%d of %d bursts are known to have used several sessions", wide, len(b.peaks))
+	t.Logf("%d of %d bursts are known to have used several ids", wide, len(b.peaks))
 	return wide
 }
 
-func TestServiceWithSeveralSessionsKeepsTheRules(t *testing.T) {
+func TestServiceWithAWideWindowKeepsTheRules(t *testing.T) {
 	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
-		wide := runWithBursts(t, seed, 256)
-		if seed == 1 { // in a few other seeds, no burst is known to have used several sessions
+		wide := runWithBursts(t, seed, 0)
+		if seed == 1 { // in a few other seeds, no burst is known to have used several ids
 			require.Positive(t, wide)
 		}
 	})
 }
 
-func TestDefaultServiceHasOneSessionInFlight(t *testing.T) {
+func TestMaxInFlightKeepsAServiceAtOneID(t *testing.T) {
 	if !*plantBugs {
 		t.Skip("needs the flag -mutants")
 	}
 	sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
-		require.Zero(t, runWithBursts(t, seed, 0))
+		require.Zero(t, runWithBursts(t, seed, raft.MaxOutstanding))
 	})
 }

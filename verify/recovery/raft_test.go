@@ -124,23 +124,15 @@ func inSession(open func(context.Context) (*raft.Session, error)) call {
 func startServer(n *node) *server.Server { return startServerWith(n, constantMachine{}) }
 
 func startServerWith(n *node, m raft.StateMachine) *server.Server {
-	return startServerWithWindow(n, m, 0)
-}
-
-func startServerWithWindow(n *node, m raft.StateMachine, maxInFlight int) *server.Server {
 	s := closeAtStop(n, must(server.Start(server.Config{
 		Cluster: "orders", Name: n.name, Voters: voters, Seeds: []string{"a:7946", "b:7946", "c:7946"},
-		Dir: "/data", Plaintext: true, Machine: n.machine, Logger: quiet, Raft: raft.Config{StateMachine: m}, MaxInFlight: maxInFlight,
+		Dir: "/data", Plaintext: true, Machine: n.machine, Logger: quiet, Raft: raft.Config{StateMachine: m},
 	})))
 	n.groups = append(n.groups, s.Node, s.Leases.Node())
 	return s
 }
 
 func serverPropose(n *node) call { return withOrder(startServer(n).Propose) }
-
-func serverProposeWide(n *node) call {
-	return withOrder(startServerWithWindow(n, constantMachine{}, 1024).Propose)
-}
 
 func groupPropose(n *node) call {
 	group := must(startServer(n).StartGroup(raft.Config{Group: "shard", Voters: voters, StateMachine: constantMachine{}}))

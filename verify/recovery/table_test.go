@@ -54,8 +54,8 @@ var rows = []row{
 	{name: "raft.Client.Query", near: 300, far: 150, fault: noQuorum, spare: "a", server: raftMember, client: clientQuery},
 	{name: "raft.Client.NewSession", near: 300, far: 150, fault: cold, spare: "a", server: raftMember, client: clientSession},
 	{name: "server.Propose", near: 300, far: 100, fault: restart, spare: "a", server: serverPropose},
-	// On far links, a single session serves at most 800 calls a second on the leader, and 400 on a follower.
-	{name: "server.Propose-MaxInFlight", near: 1000, far: 1000, fault: restart, spare: "a", server: serverProposeWide},
+	// On far links, 64 commands in flight serve at most 800 calls a second on the leader, and 400 on a follower.
+	{name: "server.Propose-wide", near: 1000, far: 1000, fault: restart, spare: "a", server: serverPropose},
 	{name: "server.StartGroup", near: 200, far: 100, fault: restart, spare: "a", server: groupPropose},
 
 	{name: "lease.Acquire", near: 200, far: 100, fault: cut, spare: "a", server: leaseMember, client: onLeaseClient(acquire(manyKeys))},

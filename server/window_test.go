@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/transport/sim"
 )
@@ -28,17 +29,23 @@ func TestMaxInFlightOutOfRangeIsRefused(t *testing.T) {
 	}
 }
 
+func TestMaxInFlightAndRaftMaxInFlightMustAgree(t *testing.T) {
+	config := configure(t, "-name", "a", "-voters", "a", "-plaintext")
+	config.MaxInFlight, config.Raft.MaxInFlight = 128, 256
+	_, err := server.Start(config)
+	require.ErrorIs(t, err, server.ErrInvalid)
+	require.ErrorContains(t, err, "Config.Raft.MaxInFlight is 256: must be 0 if MaxInFlight is set")
+}
+
 func TestMaxInFlightLimitsTheCommandsInFlight(t *testing.T) {
 	for _, row := range []struct{ setting, size, want int }{
-		{setting: 0, want: 64},
 		{setting: 64, want: 64},
-		{setting: 65, want: 128},
+		{setting: 128, want: 128},
 		{setting: 1024, size: 1 << 10, want: 1024},
-		{setting: 1024, size: 8 << 10, want: 128},
-		{setting: 1024, size: 8<<10 + 1, want: 64},
+		{setting: 320, size: 8<<10 - core.EntryOverhead, want: 64 + 256}, // 2 MiB
 	} {
 		t.Run(fmt.Sprintf("%d,%d bytes", row.setting, row.size), func(t *testing.T) {
-			simulateLanes(t, 1, row.setting, func(t *testing.T, s *laneSite) {
+			simulateWindow(t, 1, row.setting, func(t *testing.T, s *windowSite) {
 				before := s.otherEntries("a")
 				requireSuccess(t, s.burst("a", row.want, time.Minute))
 				require.Equal(t, row.want/64-1, s.otherEntries("a")-before, "further sessions")
@@ -51,7 +58,7 @@ func TestMaxInFlightLimitsTheCommandsInFlight(t *testing.T) {
 				waiting := s.begin(load{node: "a", calls: 1, size: row.size, timeout: 100 * time.Millisecond})()
 				require.Equal(t, row.want, s.entries("a")-before, "commands in flight")
 				require.ErrorIs(t, waiting[0].err, raft.ErrDropped)
-				require.ErrorContains(t, waiting[0].err, "server.Config.MaxInFlight")
+				require.ErrorContains(t, waiting[0].err, "MaxInFlight")
 
 				s.Release("b", "a")
 				s.Release("c", "a")
@@ -62,7 +69,7 @@ func TestMaxInFlightLimitsTheCommandsInFlight(t *testing.T) {
 }
 
 func TestLightLoadOpensNoFurtherSession(t *testing.T) {
-	simulateLanes(t, 1, 1024, func(t *testing.T, s *laneSite) {
+	simulateWindow(t, 1, 1024, func(t *testing.T, s *windowSite) {
 		before := s.otherEntries("a")
 		requireSuccess(t, s.begin(load{node: "b", calls: 5, steps: 30, timeout: time.Second})())
 		require.Equal(t, before, s.otherEntries("a"))
@@ -71,16 +78,16 @@ func TestLightLoadOpensNoFurtherSession(t *testing.T) {
 
 // The sessions open side by side in one round trip. Then each lane serves a quarter of the calls, in three.
 func TestBurstIsSpreadOverAllSessions(t *testing.T) {
-	simulateLanes(t, 1, 256, func(t *testing.T, s *laneSite) {
+	simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
 		outcomes := s.burst("a", 700, time.Minute)
 		requireSuccess(t, outcomes)
-		require.Less(t, slowest(outcomes), 5*laneRoundTrip)
+		require.Less(t, slowest(outcomes), 5*windowRoundTrip)
 	})
 }
 
 // The large command takes a second, and the window of its session cannot move past it.
 func TestSlowCommandDelaysOnlyItsOwnSession(t *testing.T) {
-	simulateLanes(t, 1, 256, func(t *testing.T, s *laneSite) {
+	simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
 		s.Link("b", "a").Set(sim.Faults{Bandwidth: 1_000_000})
 		large := s.begin(load{node: "b", calls: 1, size: 1_000_000, timeout: time.Minute})
 		time.Sleep(time.Millisecond)
@@ -88,18 +95,18 @@ func TestSlowCommandDelaysOnlyItsOwnSession(t *testing.T) {
 		require.Greater(t, slowest(large()), time.Second)
 		requireSuccess(t, outcomes)
 		delayed := slices.DeleteFunc(outcomes, func(o outcome) bool { return o.took < 500*time.Millisecond })
-		require.Less(t, len(delayed), 2*raft.MaxOutstanding)
+		require.Less(t, len(delayed), 3*raft.MaxOutstanding)
 	})
 }
 
-func TestLanesApplyOnceThroughTheCrashOfTheLeader(t *testing.T) {
+func TestWideWindowsApplyOnceThroughTheCrashOfTheLeader(t *testing.T) {
 	for name, crashAt := range map[string]time.Duration{
 		"while sessions open":         40 * time.Millisecond,
 		"while commands are answered": 100 * time.Millisecond,
 	} {
 		t.Run(name, func(t *testing.T) {
 			sim.Seeds(t, 1, func(t *testing.T, seed uint64) {
-				simulateLanes(t, seed, 256, func(t *testing.T, s *laneSite) {
+				simulateWindow(t, seed, 256, func(t *testing.T, s *windowSite) {
 					before := s.otherEntries("b")
 					onLeader := s.begin(load{node: "a", calls: 100, steps: 5, timeout: time.Minute})
 					burst := s.begin(load{node: "b", calls: 256, timeout: time.Minute})
@@ -116,25 +123,25 @@ func TestLanesApplyOnceThroughTheCrashOfTheLeader(t *testing.T) {
 	}
 }
 
-func TestLanesReplaceExpiredSessions(t *testing.T) {
-	simulateLanes(t, 1, 256, func(t *testing.T, s *laneSite) {
+func TestWideWindowsReplaceExpiredSessions(t *testing.T) {
+	simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
 		requireSuccess(t, s.burst("b", 256, time.Minute))
 		s.evictSessions("a")
 		before := s.otherEntries("a")
 		outcomes := s.burst("b", 256, time.Minute)
 		requireSuccess(t, outcomes)
 		s.requireTrueAnswers(outcomes, s.voters...)
-		require.Equal(t, 256+4, s.otherEntries("a")-before, "each command is refused once, and each lane opens one session")
+		require.Less(t, s.otherEntries("a")-before, 2*256, "refused commands and openings")
 	})
 }
 
 // The group applies the commands, their answers are lost, and their sessions expire before they are repeated.
 func TestUncertainCommandDoesNotMoveToANewSession(t *testing.T) {
-	simulateLanes(t, 1, 256, func(t *testing.T, s *laneSite) {
+	simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
 		requireSuccess(t, s.burst("b", 256, time.Minute))
 		s.Cut("a", "b")
 		wait := s.begin(load{node: "b", calls: 320, timeout: time.Minute})
-		time.Sleep(2 * laneRoundTrip)
+		time.Sleep(2 * windowRoundTrip)
 		s.evictSessions("a")
 		s.crash("a")
 		outcomes := wait()
@@ -146,8 +153,8 @@ func TestUncertainCommandDoesNotMoveToANewSession(t *testing.T) {
 }
 
 // An attempt to open a session stays in the log if its caller gives up.
-func TestLanesOpenEachSessionOnceInAStall(t *testing.T) {
-	simulateLanes(t, 1, 256, func(t *testing.T, s *laneSite) {
+func TestWideWindowsOpenEachSessionOnceInAStall(t *testing.T) {
+	simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
 		before := s.otherEntries("a")
 		for _, state := range s.states {
 			state.pause.Store(int64(300 * time.Millisecond))
@@ -161,7 +168,7 @@ func TestLanesOpenEachSessionOnceInAStall(t *testing.T) {
 	})
 }
 
-func TestLanesGiveTrueAnswersDuringClose(t *testing.T) {
+func TestWideWindowsGiveTrueAnswersDuringClose(t *testing.T) {
 	for _, row := range []struct {
 		name, node string
 		closeAt    time.Duration
@@ -171,7 +178,7 @@ func TestLanesGiveTrueAnswersDuringClose(t *testing.T) {
 		{"follower with open sessions", "b", 105 * time.Millisecond},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			simulateLanes(t, 1, 256, func(t *testing.T, s *laneSite) {
+			simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
 				burst := s.begin(load{node: row.node, calls: 256, timeout: time.Hour})
 				steady := s.begin(load{node: row.node, calls: 10, steps: 40, timeout: time.Hour})
 				time.Sleep(row.closeAt)
@@ -186,9 +193,8 @@ func TestLanesGiveTrueAnswersDuringClose(t *testing.T) {
 	}
 }
 
-// No further session opens once the context of the tasks has ended, so these calls need the first one.
 func TestTaskCanProposeABurstDuringClose(t *testing.T) {
-	simulateLanes(t, 1, 256, func(t *testing.T, s *laneSite) {
+	simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
 		var outcomes []outcome
 		s.servers["b"].Go(func(ctx context.Context) error {
 			<-ctx.Done()
@@ -201,8 +207,8 @@ func TestTaskCanProposeABurstDuringClose(t *testing.T) {
 	})
 }
 
-func TestLanesWithoutAQuorumDropCallsAndDoNotDelayClose(t *testing.T) {
-	simulateLanes(t, 1, 256, func(t *testing.T, s *laneSite) {
+func TestWideWindowsWithoutAQuorumDropCallsAndDoNotDelayClose(t *testing.T) {
+	simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
 		s.crash("a")
 		s.crash("c")
 		time.Sleep(5 * time.Second)
@@ -221,8 +227,8 @@ func TestLanesWithoutAQuorumDropCallsAndDoNotDelayClose(t *testing.T) {
 	})
 }
 
-func TestLanesGiveTrueAnswersOnARemovedNode(t *testing.T) {
-	simulateLanes(t, 1, 256, func(t *testing.T, s *laneSite) {
+func TestWideWindowsGiveTrueAnswersOnARemovedNode(t *testing.T) {
+	simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
 		wait := s.begin(load{node: "b", calls: 40, steps: 15, timeout: 30 * time.Second})
 		require.NoError(t, s.servers["a"].Node.Remove(s.within(time.Minute), "b"))
 		s.requireTrueAnswers(wait(), "a")

@@ -22,13 +22,14 @@ import (
 // A tally counts how often each command was applied. A command begins with its number, which is also its result.
 type tally struct {
 	pause atomic.Int64 // of the next Apply
+	each  atomic.Int64 // the time of Apply for each command
 
 	mu      sync.Mutex
 	applied map[uint64]int
 }
 
 func (m *tally) Apply(commands []raft.Command) error {
-	time.Sleep(time.Duration(m.pause.Swap(0)))
+	time.Sleep(time.Duration(m.pause.Swap(0) + m.each.Load()*int64(len(commands))))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for i, c := range commands {
@@ -65,21 +66,21 @@ func (m *tally) commands() int {
 	return len(m.applied)
 }
 
-// laneRoundTrip is that between two nodes of a laneSite.
-const laneRoundTrip = 30 * time.Millisecond
+// windowRoundTrip is that between two nodes of a windowSite.
+const windowRoundTrip = 30 * time.Millisecond
 
-// A laneSite has the servers a, b and c with one value of MaxInFlight.
-type laneSite struct {
+// A windowSite has the servers a, b and c with one value of MaxInFlight.
+type windowSite struct {
 	*site
 	states  map[string]*tally
 	numbers atomic.Uint64
 }
 
-// simulateLanes calls f when a leads, and each node has opened its first session.
-func simulateLanes(t *testing.T, seed uint64, maxInFlight int, f func(t *testing.T, s *laneSite)) {
-	sim.Run(t, sim.Config{Seed: seed, Faults: sim.Faults{Delay: sim.Constant(laneRoundTrip / 2)}}, func(w *sim.World) {
+// simulateWindow calls f when a leads, and each node has opened its first session.
+func simulateWindow(t *testing.T, seed uint64, maxInFlight int, f func(t *testing.T, s *windowSite)) {
+	sim.Run(t, sim.Config{Seed: seed, Faults: sim.Faults{Delay: sim.Constant(windowRoundTrip / 2)}}, func(w *sim.World) {
 		t := w.T()
-		s := &laneSite{states: map[string]*tally{}, site: &site{
+		s := &windowSite{states: map[string]*tally{}, site: &site{
 			World: w, voters: []string{"a", "b", "c"}, maxInFlight: maxInFlight,
 			machines: map[string]*sim.Transport{}, servers: map[string]*server.Server{},
 		}}
@@ -119,7 +120,7 @@ type load struct {
 }
 
 // begin starts the calls. The function that it returns waits for their outcomes.
-func (s *laneSite) begin(l load) (wait func() []outcome) {
+func (s *windowSite) begin(l load) (wait func() []outcome) {
 	node := s.servers[l.node]
 	outcomes := make([]outcome, l.calls*max(1, l.steps))
 	var callers sync.WaitGroup
@@ -137,12 +138,31 @@ func (s *laneSite) begin(l load) (wait func() []outcome) {
 	}
 }
 
+// offer runs several loads side by side, and waits for them.
+func (s *windowSite) offer(loads ...load) (outcomes []outcome) {
+	var waits []func() []outcome
+	for _, l := range loads {
+		waits = append(waits, s.begin(l))
+	}
+	for _, wait := range waits {
+		outcomes = append(outcomes, wait()...)
+	}
+	return outcomes
+}
+
+// slowApply sets the time of Apply for each command on some nodes.
+func (s *windowSite) slowApply(each time.Duration, names ...string) {
+	for _, name := range names {
+		s.states[name].each.Store(int64(each))
+	}
+}
+
 // burst makes all calls at the same moment, and waits for them.
-func (s *laneSite) burst(node string, calls int, timeout time.Duration) []outcome {
+func (s *windowSite) burst(node string, calls int, timeout time.Duration) []outcome {
 	return s.begin(load{node: node, calls: calls, timeout: timeout})()
 }
 
-func (s *laneSite) propose(node *server.Server, l load) outcome {
+func (s *windowSite) propose(node *server.Server, l load) outcome {
 	ctx, cancel := context.WithTimeout(context.Background(), l.timeout)
 	defer cancel()
 	number := s.numbers.Add(1)
@@ -157,10 +177,12 @@ func (s *laneSite) propose(node *server.Server, l load) outcome {
 }
 
 // evictSessions opens so many sessions on a node that all earlier ones expire.
-func (s *laneSite) evictSessions(name string) {
+func (s *windowSite) evictSessions(name string) { s.openSessions(name, raft.MaxSessions) }
+
+func (s *windowSite) openSessions(name string, n int) {
 	node := s.servers[name].Node
 	var openers sync.WaitGroup
-	for range raft.MaxSessions {
+	for range n {
 		openers.Go(func() {
 			_, err := node.NewSession(context.Background())
 			assert.NoError(s.T(), err)
@@ -170,17 +192,17 @@ func (s *laneSite) evictSessions(name string) {
 }
 
 // entries returns the length of the log of a node.
-func (s *laneSite) entries(name string) int { return int(s.servers[name].Node.Status().Last) }
+func (s *windowSite) entries(name string) int { return int(s.servers[name].Node.Status().Last) }
 
 // otherEntries returns how many entries of a node have not added a command to its state. They open sessions,
 // repeat commands, or begin terms.
-func (s *laneSite) otherEntries(name string) int {
+func (s *windowSite) otherEntries(name string) int {
 	require.NoError(s.T(), s.servers[name].Node.Barrier(s.within(time.Minute)))
 	return s.entries(name) - s.states[name].commands()
 }
 
 // requireTrueAnswers compares each outcome with the states of some nodes.
-func (s *laneSite) requireTrueAnswers(outcomes []outcome, names ...string) {
+func (s *windowSite) requireTrueAnswers(outcomes []outcome, names ...string) {
 	t := s.T()
 	t.Helper()
 	for _, name := range names {
