@@ -14,7 +14,7 @@ import (
 // withLongLog runs f with the voters a, b and c, of which a leads, and the empty nodes d and e. These
 // need 10 s for the log, which is more than the timeout of a forwarded request. The change needs them.
 func withLongLog(t *testing.T, f func(t *testing.T, s *simulatedGroup, to raft.Membership)) {
-	simulate(t, noFaults, raft.Config{Voters: abc, JoinIfNotVoter: true}, func(t *testing.T, s *simulatedGroup) {
+	simulate(t, noFaults, raft.Config{Voters: abc, JoinIfNotVoter: true, SnapshotBytes: raft.DefaultSnapshotBytes}, func(t *testing.T, s *simulatedGroup) {
 		ctx, cancel := timeout(s, time.Minute)
 		defer cancel()
 		s.start(abc...)

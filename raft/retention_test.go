@@ -41,7 +41,7 @@ func newRetention(t *testing.T, size int) *retention {
 	c, err := core.New(core.Config{ID: "a", Disk: 1, Voters: []string{"a", "b", "c"}, Heartbeat: 1, Election: 10}, state, 0)
 	require.NoError(t, err)
 	c.SnapshotSaved(SnapshotInfo{Index: 10, Term: 1})
-	return &retention{core: c, config: &Config{KeepEntries: 2, Election: 10}, log: &logqueue.Queue{}}
+	return &retention{core: c, config: &Config{SnapshotBytes: 1, KeepEntries: 2, Election: 10}, log: &logqueue.Queue{}}
 }
 
 func TestRetentionKeepsEntriesUntilAFollowerIsSilent(t *testing.T) {

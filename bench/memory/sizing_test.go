@@ -1,6 +1,7 @@
 package memory
 
 import (
+	"cmp"
 	"io"
 	"runtime"
 	"sync/atomic"
@@ -130,6 +131,7 @@ func measureLargeState(t *testing.T, config raft.Config) (heapMiB float64) {
 	)
 	machine := &heapMachine{writeTime: 5 * time.Second, base: liveBytes()}
 	config.StateMachine = machine
+	config.SnapshotBytes = cmp.Or(config.SnapshotBytes, raft.DefaultSnapshotBytes) // as if the snapshot had stateBytes
 	node := startAlone(t, config)
 	var steps, tooShort int
 	for node.Stats().Snapshots < 3 {
