@@ -129,11 +129,6 @@ func (h *Handler) discard(ctx context.Context, request adminapi.DeadLetterReques
 		}
 		return "Discarded 1 dead letter.", d.Discard(ctx)
 	}
-	if hasSince(request.QueueRequest) {
-		if err := checkNoOlderDeadLetter(ctx, s.queue, request); err != nil {
-			return "", err
-		}
-	}
 	owner, count, err := countDeadLetters(ctx, s.queue, request)
 	if err != nil {
 		return "", err
@@ -193,22 +188,6 @@ func removeEach(letters iter.Seq2[pubsub.DeadLetter, error], limit, concurrent i
 	}
 	err := cmp.Or(calls.Wait(), listErr)
 	return int(removed.Load()), err
-}
-
-// hasSince is false for the dates that clients send for a time that is not set, in the year 1 or 1970.
-func hasSince(request adminapi.QueueRequest) bool { return request.Since.Year() > 1970 }
-
-// checkNoOlderDeadLetter fails if the group has a dead letter that request.Since is meant to spare.
-func checkNoOlderDeadLetter(ctx context.Context, broker queue, request adminapi.DeadLetterRequest) error {
-	for d, err := range selectDeadLetters(ctx, broker, request) {
-		if err != nil {
-			return err
-		}
-		if d.Time.Before(request.Since) {
-			return badRequest("the request has since, but would discard older dead letters too")
-		}
-	}
-	return nil
 }
 
 func countedResult(verb string, n int, err error) (string, error) {

@@ -87,7 +87,7 @@ func TestUnclearKeyChangesNothing(t *testing.T) {
 	}
 	c.post(adminapi.PathDiscard, sendGroup+`,"key":"a","offset":2}`, http.StatusNotFound, "that key")
 	c.post(adminapi.PathDiscard, sendGroup+`,"key":"a","limit":1}`, http.StatusConflict, "has 2 dead letters now")
-	c.post(adminapi.PathDiscard, sendGroup+`,"key":"a","since":"2200-01-01T00:00:00Z"}`, http.StatusBadRequest, "since, but would")
+	c.post(adminapi.PathDiscard, sendGroup+`,"key":"a","since":"2200-01-01T00:00:00Z"}`, http.StatusBadRequest, "does not take the field since")
 	c.post(adminapi.PathDiscard, sendGroup+`,"key":"b"}`, http.StatusOK, "Discarded 0")
 	c.post(adminapi.PathDeadLetters, sendGroup+`,"key":"a","limit":1}`, http.StatusOK, `"more":true,"total":2`)
 	require.Len(t, c.deadOffsets(""), 10)
