@@ -125,6 +125,24 @@ func TestSourceMaySetTheTrailerAfterAFailure(t *testing.T) {
 	require.Equal(t, callerror.Failed, callerror.Of(t.Context(), err))
 }
 
+// The race detector fails this test if Send takes the end of the first body for the end of the trailer.
+func TestSourceOfARepeatedBodyMaySetTheTrailer(t *testing.T) {
+	req := httptest.NewRequest("PUT", "http://shop/", file{strings.NewReader("body")})
+	req.Trailer = http.Header{"Size": nil}
+	var source sync.WaitGroup
+	defer source.Wait()
+	req.GetBody = func() (io.ReadCloser, error) {
+		source.Go(func() { req.Trailer.Set("Size", "0") })
+		return http.NoBody, nil
+	}
+	_, err := httpwrap.NewNext(roundTripFunc(func(r *http.Request) (*http.Response, error) {
+		_, _ = io.Copy(io.Discard, r.Body)
+		_, _ = r.GetBody()
+		return nil, &net.OpError{Op: "write", Err: net.ErrClosed}
+	})).Send(req)
+	require.Equal(t, callerror.Failed, callerror.Of(t.Context(), err))
+}
+
 // The web framework gin asserts this method without a check when it sends a stream.
 func TestWriterKeepsCloseNotifyAndPush(t *testing.T) {
 	var w http.ResponseWriter = httpwrap.NewStatusWriter(httptest.NewRecorder())
