@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"math"
 	"path/filepath"
 	"slices"
 
@@ -26,7 +25,7 @@ func (v *Salvage) Replace(fsys disk.FS) (kept string, err error) {
 }
 
 func (s *Store) keepCopy(number uint64) (path string, err error) {
-	data, err := s.readFile(number, 0, math.MaxInt32)
+	data, err := s.readWholeFile(number)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
 	} else if err != nil {
