@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/parley-go/parley/examples/internal/cli"
 	"github.com/parley-go/parley/transport/tcp"
 )
 
@@ -57,7 +58,7 @@ func createKeys(dir string, names []string, out io.Writer) error {
 // added later. It creates one for a new group.
 func openAuthority(dir string, names []string) (*tcp.Authority, error) {
 	path := filepath.Join(dir, authorityFile)
-	saved, err := os.ReadFile(path)
+	saved, err := cli.ReadSmallFile(path)
 	if err == nil {
 		return tcp.ParseAuthority(saved, saved)
 	}
@@ -104,7 +105,7 @@ func checkNoOtherKeys(dir string, names []string) error {
 // loadKeys reads the file that createKeys has written for a server.
 func loadKeys(dir, name string) (*tls.Config, error) {
 	path := serverFile(dir, name, ".keys")
-	content, err := os.ReadFile(path)
+	content, err := cli.ReadSmallFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("%w (counter keys %s creates this file)", err, name)
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/admin"
+	"github.com/parley-go/parley/examples/internal/cli"
 	"github.com/parley-go/parley/transport/tcp"
 )
 
@@ -48,7 +49,7 @@ type adminServer struct {
 func (c serveConfig) listenAdmin(log *slog.Logger) (*adminServer, error) {
 	authorize := admin.Token(os.Getenv(tokenVariable))
 	if c.tokenFile != "" {
-		token, err := os.ReadFile(c.tokenFile)
+		token, err := cli.ReadSmallFile(c.tokenFile)
 		if err != nil {
 			return nil, fmt.Errorf("-token-file: %w", err)
 		}

@@ -87,12 +87,14 @@ func createCertificate(authority *tcp.Authority, node, folder string) error {
 // openAuthority returns the authority that is saved in dir. It creates one if there is none.
 func openAuthority(dir string) (*tcp.Authority, error) {
 	certificatePath, keyPath := filepath.Join(dir, authorityFile), filepath.Join(dir, "authority.key")
-	if certificate, err := os.ReadFile(certificatePath); err == nil {
-		key, err := os.ReadFile(keyPath)
+	if certificate, err := cli.ReadSmallFile(certificatePath); err == nil {
+		key, err := cli.ReadSmallFile(keyPath)
 		if err != nil {
 			return nil, err
 		}
 		return tcp.ParseAuthority(certificate, key)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
 	}
 	authority, err := tcp.NewAuthority()
 	if err != nil {
