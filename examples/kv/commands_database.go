@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"math"
 	"strconv"
@@ -33,22 +34,36 @@ func (r *request) countKeys() (int, error) {
 }
 
 func (c *commands) keys(r *request) error {
-	keys, _, err := r.store.Keys(r.ctx, literalPrefix(r.args[0]), 0, math.MaxInt)
+	var keys []string
+	size := 0
+	err := r.forEachPage(literalPrefix(r.args[0]), func(page []string) error {
+		page, err := matchingKeys(page, r.args[0])
+		for _, key := range page {
+			if size += len(key); size > maxReply {
+				return replyError(fmt.Sprintf("ERR the keys exceed the %d bytes of one reply: use SCAN", maxReply))
+			}
+			keys = append(keys, key)
+		}
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	if keys, err = matchingKeys(keys, r.args[0]); err != nil {
-		return err
-	}
-	size := 0
-	for _, key := range keys {
-		size += len(key)
-	}
-	if size > maxReply {
-		return replyError(fmt.Sprintf("ERR the keys have %d bytes, one reply has at most %d: use SCAN", size, maxReply))
-	}
 	r.replyStrings(keys)
 	return nil
+}
+
+// forEachPage calls visit with all keys that have a prefix, and maybe with others. With -mode cp,
+// the keys are in memory already, so they are one page.
+func (r *request) forEachPage(prefix string, visit func(page []string) error) error {
+	if s, ok := r.store.(*quorumStore); ok {
+		return s.forEachPage(func() context.Context { return r.ctx }, prefix, visit)
+	}
+	keys, _, err := r.store.Keys(r.ctx, prefix, 0, math.MaxInt)
+	if err != nil {
+		return err
+	}
+	return visit(keys)
 }
 
 // scan replies with some of the keys, and with the cursor for the next SCAN. With -mode cp,

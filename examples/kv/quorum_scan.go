@@ -30,19 +30,26 @@ func (s *quorumStore) Keys(ctx context.Context, prefix string, from uint64, coun
 	}
 }
 
-// countKeys keeps only one page of keys at a time. pageContext returns the context of the next page.
 func (s *quorumStore) countKeys(pageContext func() context.Context) (count int, err error) {
-	for after := ""; ; {
-		ctx := pageContext()
-		var page []string
-		page, after, err = s.listPage(ctx, quorum.Range{After: after})
-		if err != nil {
-			return 0, explainTimeout(ctx, err, count)
-		}
+	err = s.forEachPage(pageContext, "", func(page []string) error {
 		count += len(page)
-		if after == "" {
-			return count, nil
+		return nil
+	})
+	return count, err
+}
+
+// forEachPage keeps only one page of keys at a time. pageContext returns the context of the next page.
+func (s *quorumStore) forEachPage(pageContext func() context.Context, prefix string, visit func(page []string) error) error {
+	for after, count := "", 0; ; {
+		ctx := pageContext()
+		page, next, err := s.listPage(ctx, quorum.Range{Prefix: prefix, After: after})
+		if err != nil {
+			return explainTimeout(ctx, err, count)
 		}
+		if err := visit(page); err != nil || next == "" {
+			return err
+		}
+		after, count = next, count+len(page)
 	}
 }
 

@@ -90,6 +90,24 @@ func TestQuorumScanLeavesOutExpiredValuesOfRelease2(t *testing.T) {
 	}
 }
 
+func TestQuorumKEYSStopsAtTheLimitOfAReply(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stores, _ := startDamageableStores(t, []string{"a"})
+		execute := func(words ...string) string {
+			return executeAs(t.Context(), newCommands(stores[0], nil), &client{ctx: t.Context()}, words...)
+		}
+		count := maxReply/maxKey + quorum.MaxList + 1
+		for i := range count {
+			require.Equal(t, "+OK\r\n", execute("SET", fmt.Sprintf("%0*d", maxKey, i), "v"))
+		}
+		require.Regexp(t, `^\*1\r\n`, execute("KEYS", fmt.Sprint("*0", count-1)))
+
+		_, err := stores[0].store.Put(t.Context(), "unreadable", []byte{0xff}, quorum.Version{}) // on the last page
+		require.NoError(t, err)
+		require.Contains(t, execute("KEYS", "*"), "use SCAN")
+	})
+}
+
 func TestQuorumDBSIZEFailsWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stores, _ := startDamageableStores(t, []string{"a", "b", "c"})
