@@ -2,6 +2,7 @@ package gossip_test
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"strings"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/logtest"
 	"github.com/parley-go/parley/transport/mem"
 )
 
@@ -72,4 +74,34 @@ func TestLogHasAnAddressOnlyIfTheMemberHasOne(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestDefaultLogHasOnlyFailures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log, network := logtest.CaptureDefault(t), mem.NewNetwork()
+		var clusters []*gossip.Cluster
+		for i := range 10 {
+			node, err := network.Join(fmt.Sprint("n", i))
+			require.NoError(t, err)
+			defer node.Close()
+			cluster, err := gossip.Start(gossip.Config{Transport: node, Seeds: []string{"n0"}})
+			require.NoError(t, err)
+			defer cluster.Close()
+			require.NoError(t, cluster.Ready(t.Context()))
+			clusters = append(clusters, cluster)
+		}
+		time.Sleep(time.Minute)
+		require.NoError(t, clusters[9].Leave(t.Context()))
+		require.NoError(t, clusters[9].Close())
+		time.Sleep(time.Minute)
+		require.Empty(t, log.Lines(), "joins and a departure are no failures")
+
+		require.NoError(t, clusters[8].Close())
+		time.Sleep(time.Minute)
+		lines := log.Lines()
+		require.Equal(t, 8, strings.Count(strings.Join(lines, "\n"), `msg="gossip: member failed" member=n8`))
+		require.LessOrEqual(t, len(lines), 2*8, "each node may also log its suspicion")
+		time.Sleep(30 * time.Minute)
+		require.Equal(t, lines, log.Lines())
+	})
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -61,7 +60,7 @@ func Example_webhooks() {
 // hookLogConfig keeps receivers that are gone from reaching MaxDeadLetters, up to about three dead letters
 // a second.
 func hookLogConfig() pubsub.LogConfig {
-	return pubsub.LogConfig{MaxAge: 7 * 24 * time.Hour, MaxDeadLetterAge: 72 * time.Hour, Logger: slog.Default()}
+	return pubsub.LogConfig{MaxAge: 7 * 24 * time.Hour, MaxDeadLetterAge: 72 * time.Hour}
 }
 
 // postHook returns a handler that sends a message to the URL of its key.
@@ -87,7 +86,7 @@ func postHook(client *http.Client, urls map[string]string) pubsub.Handler {
 // rollout of these.
 func deliverHooks(ctx context.Context, log pubsub.Broker, send pubsub.Handler) error {
 	group := pubsub.Group{
-		Name: "webhooks", Concurrent: 16, Fair: true, Grace: 20 * time.Second, Logger: slog.Default(),
+		Name: "webhooks", Concurrent: 16, Fair: true, Grace: 20 * time.Second,
 		// After a repair, a key waits for up to Max.
 		Backoff: retry.Exponential{Initial: 100 * time.Millisecond, Max: 10 * time.Minute, Jitter: retry.EqualJitter},
 		// Three days take fewer than 900 deliveries. The limit is for a message that crashes its process.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/internal/calloutcome"
+	"github.com/parley-go/parley/internal/logqueue"
 	"github.com/parley-go/parley/internal/validate"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport"
@@ -92,7 +93,7 @@ func (c *Config) setDefaults() {
 	c.MaxValues = cmp.Or(c.MaxValues, 1_000_000)
 	c.MaxValueBytes = cmp.Or(c.MaxValueBytes, 16<<20)
 	c.HistoryBytes = cmp.Or(c.HistoryBytes, 16<<20)
-	c.Logger = cmp.Or(c.Logger, slog.Default())
+	c.Logger = logqueue.OrDefault(c.Logger)
 }
 
 func (c *Config) validate() error {

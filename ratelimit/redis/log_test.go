@@ -12,6 +12,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/logtest"
 	"github.com/parley-go/parley/ratelimit/redis"
 )
 
@@ -41,4 +42,19 @@ func TestAFailureIsLoggedOnceAMinuteWithoutThePassword(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestFailuresGoToTheDefaultLoggerWithoutTheirKeys(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		log := logtest.CaptureDefault(t)
+		store, err := redis.New(redisWithoutAuth{}, redis.Config{})
+		require.NoError(t, err)
+		for range 3600 {
+			_, err := store.Take(t.Context(), "secret", 1)
+			require.Error(t, err)
+			time.Sleep(time.Second)
+		}
+		require.Len(t, log.Lines(), 60)
+		require.NotRegexp(t, "secret|hunter2", strings.Join(log.Lines(), "\n"))
+	})
 }
