@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"log/slog"
 	"runtime/debug"
 	"testing"
 
@@ -8,6 +9,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400) // the heap is small, so the default would collect all the time
+	slog.SetLogLoggerLevel(slog.LevelError) // the tests cause thousands of warnings
+	debug.SetGCPercent(400)                 // the heap is small, so the default would collect all the time
 	goleak.VerifyTestMain(m)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"log/slog"
 	"reflect"
 	"sync"
 	"testing"
@@ -204,6 +205,7 @@ func (f *fixture) consume(group pubsub.Group, handle pubsub.Handler) *consumer {
 		handle = c.waitForResult
 	}
 	group.Fair = f.config.Fair
+	group.Logger = slog.New(slog.DiscardHandler) // the handlers fail on purpose
 	broker := f.broker
 	var running sync.WaitGroup
 	running.Go(func() { c.result <- broker.Consume(ctx, topic, group, handle) })

@@ -1,6 +1,7 @@
 package limittest
 
 import (
+	"log/slog"
 	"testing"
 	"time"
 
@@ -11,7 +12,10 @@ import (
 	"github.com/parley-go/parley/transport/sim"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	slog.SetLogLoggerLevel(slog.LevelError) // the tests cause thousands of warnings
+	goleak.VerifyTestMain(m)
+}
 
 const (
 	fileSize = 64 << 10
