@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
+	"math/bits"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -48,7 +49,6 @@ func TestDefaultLogOfFailingHandlersIsShortAndHasNoPayload(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		defer cancel()
 		var calls atomic.Int64
-		start := time.Now()
 		g := Group{Name: "g", Concurrent: 100, MaxDeliveries: 2, Backoff: retry.Constant(time.Second), Grace: time.Minute}
 		err := f.Consume(ctx, "t", g, func(_ context.Context, m Message) error {
 			if calls.Add(1) == 2*int64(*failingMessages) {
@@ -61,8 +61,8 @@ func TestDefaultLogOfFailingHandlersIsShortAndHasNoPayload(t *testing.T) {
 		})
 		require.ErrorIs(t, err, context.Canceled)
 		require.Equal(t, *failingMessages, f.status().DeadLetters)
-		t.Logf("%d failures in %v: %d lines", calls.Load(), time.Since(start), len(log.Lines()))
-		require.LessOrEqual(t, len(log.Lines()), 2*(10+int(time.Since(start)/time.Minute)))
+		t.Logf("%d failures, %d lines", calls.Load(), len(log.Lines()))
+		require.Len(t, log.Lines(), 2*(4+bits.Len(uint(*failingMessages))), "for both messages: the first eight, and the powers of two")
 	})
 	text := strings.Join(log.Lines(), "\n")
 	require.Contains(t, text, `delivery failed, retrying" topic=t group=g offset=`)
@@ -86,6 +86,6 @@ func TestDroppedMessagesAreLoggedByDefault(t *testing.T) {
 		f.consumeBriefly(Group{}, succeed)
 		f.add(300, "")
 	})
-	require.Len(t, log.Lines(), 10)
+	require.Len(t, log.Lines(), 8+3, "about 100 files are dropped")
 	require.Contains(t, log.Lines()[0], "retention dropped unsettled messages")
 }

@@ -4,23 +4,16 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"time"
-)
-
-// A sparse logger passes on a burst of the records with one message, and then one in each interval.
-const (
-	sparseBurst    = 10
-	sparseInterval = time.Minute
 )
 
 // OrSparseDefault is like OrDefault, for an owner whose warnings repeat with its load. The default logger
-// leaves out frequent records, and counts them in the next one with the same message. It also leaves
-// out the text of a Private error. The owner must have a fixed set of messages.
+// treats the records with one message as a Series, and adds their count from the second one on. It
+// leaves out the text of a Private error. The owner must have a fixed set of messages.
 func OrSparseDefault(logger *slog.Logger) *slog.Logger {
 	if logger != nil {
 		return logger
 	}
-	return slog.New(sparse{OrDefault(nil).Handler(), &allowances{byMessage: map[string]allowance{}}})
+	return slog.New(sparse{OrDefault(nil).Handler(), &messages{series: map[string]*Series{}}})
 }
 
 // Private marks an error that may quote the data or the secrets of a user. Only a logger that the
@@ -34,12 +27,12 @@ func (p private) Unwrap() error        { return p.error }
 
 type sparse struct {
 	slog.Handler
-	allowances *allowances // shared with the derived handlers
+	messages *messages // shared with the derived handlers
 }
 
 func (s sparse) Handle(ctx context.Context, r slog.Record) error {
-	omitted, ok := s.allowances.take(r.Message, r.Time)
-	if !ok {
+	count, getsLine := s.messages.seriesOf(r.Message).Next()
+	if !getsLine {
 		return nil
 	}
 	public := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
@@ -49,41 +42,30 @@ func (s sparse) Handle(ctx context.Context, r slog.Record) error {
 		}
 		public.AddAttrs(a)
 	}
-	if omitted > 0 {
-		public.AddAttrs(slog.Int("omitted", omitted))
+	if count > 1 {
+		public.AddAttrs(slog.Uint64("count", count))
 	}
 	return s.Handler.Handle(ctx, public)
 }
 
 func (s sparse) WithAttrs(attrs []slog.Attr) slog.Handler {
-	return sparse{s.Handler.WithAttrs(attrs), s.allowances}
+	return sparse{s.Handler.WithAttrs(attrs), s.messages}
 }
 
 func (s sparse) WithGroup(name string) slog.Handler {
-	return sparse{s.Handler.WithGroup(name), s.allowances}
+	return sparse{s.Handler.WithGroup(name), s.messages}
 }
 
-// allowances has a token bucket for each message.
-type allowances struct {
-	mu        sync.Mutex
-	byMessage map[string]allowance
+type messages struct {
+	mu     sync.Mutex
+	series map[string]*Series // guarded by mu
 }
 
-type allowance struct {
-	fullAt  time.Time
-	omitted int // since the last record that has passed
-}
-
-// take reports whether a record may pass, and how many were left out before it.
-func (all *allowances) take(message string, now time.Time) (omitted int, ok bool) {
-	all.mu.Lock()
-	defer all.mu.Unlock()
-	a := all.byMessage[message]
-	debt := max(a.fullAt.Sub(now), 0) + sparseInterval
-	if debt > sparseBurst*sparseInterval {
-		all.byMessage[message] = allowance{a.fullAt, a.omitted + 1}
-		return 0, false
+func (m *messages) seriesOf(message string) *Series {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.series[message] == nil {
+		m.series[message] = new(Series)
 	}
-	all.byMessage[message] = allowance{fullAt: now.Add(debt)}
-	return a.omitted, true
+	return m.series[message]
 }

@@ -5,8 +5,6 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -14,29 +12,18 @@ import (
 	"github.com/parley-go/parley/internal/logtest"
 )
 
-func TestSparseDefaultCountsWhatItLeavesOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		log := logtest.CaptureDefault(t)
-		logger := logqueue.OrSparseDefault(nil)
-		for i := range 1_000_000 {
-			logger.Warn("frequent", "number", i)
-		}
-		logger.With("topic", "t").Warn("frequent")
-		logger.Info("calm")
-		require.Len(t, log.Lines(), 10)
-
-		logger.Warn("rare")
-		time.Sleep(time.Minute)
+func TestSparseDefaultCountsEachMessageByItself(t *testing.T) {
+	log := logtest.CaptureDefault(t)
+	logger := logqueue.OrSparseDefault(nil)
+	for range 1023 {
 		logger.Warn("frequent")
-		logger.Warn("frequent")
-		require.Equal(t, []string{"level=WARN msg=rare", "level=WARN msg=frequent omitted=999991"}, log.Lines()[10:])
+	}
+	logger.Info("calm")
+	require.Len(t, log.Lines(), 8+6)
 
-		time.Sleep(24 * time.Hour)
-		for range 100 {
-			logger.Warn("frequent")
-		}
-		require.Len(t, log.Lines(), 22, "a calm day earns one burst")
-	})
+	logger.Warn("rare")
+	logger.With("topic", "t").Warn("frequent")
+	require.Equal(t, []string{"level=WARN msg=rare", "level=WARN msg=frequent topic=t count=1024"}, log.Lines()[14:])
 }
 
 func TestOnlyTheLoggerOfTheUserGetsAPrivateError(t *testing.T) {
