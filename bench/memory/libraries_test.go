@@ -39,9 +39,9 @@ func startParley(p process) (proposeFunc, error) {
 	return startParleyWith(p, raft.Config{})
 }
 
-// startSmallParley has the settings of docs/sizing.md for a small state.
+// startSmallParley has the setting of docs/sizing.md for a small state.
 func startSmallParley(p process) (proposeFunc, error) {
-	return startParleyWith(p, raft.Config{SnapshotBytes: 4 << 20, KeepEntries: 100})
+	return startParleyWith(p, raft.Config{KeepEntries: 100})
 }
 
 func startParleyWith(p process, group raft.Config) (proposeFunc, error) {

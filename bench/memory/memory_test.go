@@ -53,8 +53,8 @@ type implementation struct {
 // when the log of Parley is longest. There are 64 clients, or 16 for commands of 1 MiB. Then the servers are killed
 // and started again. Each value is that of the server that has needed most.
 //
-// The column parley-small has the settings of docs/sizing.md for a small state: a SnapshotBytes of 4 MiB,
-// and a KeepEntries of 100. The lead compares the column parley, not parley-small.
+// The column parley-small has the setting of docs/sizing.md for a small state: a KeepEntries of 100.
+// The lead compares the column parley, not parley-small.
 //
 // For the peers, this table measures a start: a run ends before the first snapshot of hashicorp, and with
 // commands of 256 KiB or more before that of etcd. In one run with ten times as many commands of 1 MiB,

@@ -30,25 +30,20 @@ const nodeVariable = "BENCH_NETWORK_NODE"
 type nodeSettings struct {
 	Name, Listen, Dir, Certificates string
 	Seeds, Voters                   []string
-	MaxInFlight                     int
 }
 
-// nodeCommand returns a function that makes the command of a node. A maxInFlight of 0 is the default.
-func nodeCommand(maxInFlight int) func(testing.TB, *site, *wan.Host) *exec.Cmd {
-	return func(t testing.TB, s *site, h *wan.Host) *exec.Cmd {
-		settings := nodeSettings{
-			Name: h.Name, Listen: peerAddress(h), Dir: s.path(h, "data"), Certificates: s.path(h, "certs"), MaxInFlight: maxInFlight,
-		}
-		for _, peer := range s.Hosts {
-			settings.Seeds = append(settings.Seeds, peerAddress(peer))
-			settings.Voters = append(settings.Voters, peer.Name)
-		}
-		text, err := json.Marshal(settings)
-		require.NoError(t, err)
-		cmd := exec.Command(os.Args[0])
-		cmd.Env = append(os.Environ(), nodeVariable+"="+string(text))
-		return cmd
+// nodeCommand returns the command of a node with the default settings.
+func nodeCommand(t testing.TB, s *site, h *wan.Host) *exec.Cmd {
+	settings := nodeSettings{Name: h.Name, Listen: peerAddress(h), Dir: s.path(h, "data"), Certificates: s.path(h, "certs")}
+	for _, peer := range s.Hosts {
+		settings.Seeds = append(settings.Seeds, peerAddress(peer))
+		settings.Voters = append(settings.Voters, peer.Name)
 	}
+	text, err := json.Marshal(settings)
+	require.NoError(t, err)
+	cmd := exec.Command(os.Args[0])
+	cmd.Env = append(os.Environ(), nodeVariable+"="+string(text))
+	return cmd
 }
 
 // runNode serves the client of etcd until the standard input is closed.
@@ -59,7 +54,7 @@ func runNode(text string) error {
 	}
 	node, err := server.Start(server.Config{
 		Cluster: "bench", Name: s.Name, Listen: s.Listen, Seeds: s.Seeds, Voters: s.Voters, Dir: s.Dir, Certificates: s.Certificates,
-		Raft: raft.Config{StateMachine: keyValues{}}, MaxInFlight: s.MaxInFlight,
+		Raft: raft.Config{StateMachine: keyValues{}},
 	})
 	if err != nil {
 		return err

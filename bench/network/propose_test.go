@@ -5,6 +5,7 @@ package network
 import (
 	"fmt"
 	"os/exec"
+	"slices"
 	"testing"
 	"time"
 
@@ -15,23 +16,22 @@ import (
 	"github.com/parley-go/parley/bench/internal/wan"
 )
 
-// proposeTimeout is longer than commandTimeout, within which the default window cannot serve all callers.
+// proposeTimeout is longer than commandTimeout, so that the callers beyond the widest window can wait for their turn.
 const proposeTimeout = 5 * time.Second
 
 var proposers = []struct {
 	name    string
 	command func(testing.TB, *site, *wan.Host) *exec.Cmd
 }{
-	{"parley", nodeCommand(0)},
-	{"parley/with=MaxInFlight=1024", nodeCommand(1024)},
+	{"parley", nodeCommand},
 	{"etcd", etcdCommand},
 }
 
 // BenchmarkServerPropose has callers on one node, each of which writes a new key with a value of 100 bytes,
 // and waits for the answer before it writes the next. Here "parley" is a server.Server that makes one call of
-// Server.Propose for each write. It has the default of 64 commands in flight, and the second column sets
-// Config.MaxInFlight to 1,024. A command takes at least one round trip on the leader and two on a follower, so
-// no system can complete more than one command for each caller in that time.
+// Server.Propose for each write, with the default settings. A command takes at least one round trip on the
+// leader and two on a follower, so no system can complete more than one command for each caller in that time.
+// Parley has at most 1,024 commands of a node in flight. The row with 4,096 callers shows what that ceiling costs.
 //
 // Both systems get their calls in the same way: from the client of etcd, as the method Put over one connection
 // of gRPC. They differ behind that call. Parley applies each command exactly once, and also runs gossip and a
@@ -41,13 +41,19 @@ var proposers = []struct {
 // counts in the time beside a rate, and brings such a lead closer to 1.
 //
 // A run starts one cluster for each column and round trip. The columns take turns in each row, while the other
-// two clusters idle. A cell warms up for a second, and until twice as many calls have ended as it has callers.
+// cluster idles. A cell warms up for a second, and until twice as many calls have ended as it has callers.
 // Parley opens its sessions in that time. The cell then measures for 3 s. In this table a call fails after 5 s,
 // and counts with at least that time for the p99. Failures count from the start of the warm-up.
 func BenchmarkServerPropose(b *testing.B) {
 	for _, link := range []wan.Shape{near, {RoundTrip: 30 * time.Millisecond, Mbit: 100}, middle} {
 		b.Run(linkName(link), func(b *testing.B) { compareProposers(b, link) })
 	}
+}
+
+// A proposeRow is a number of callers on the leader or on a follower.
+type proposeRow struct {
+	callers int
+	on      string
 }
 
 func compareProposers(b *testing.B, link wan.Shape) {
@@ -58,17 +64,20 @@ func compareProposers(b *testing.B, link wan.Shape) {
 	for i, c := range clusters {
 		require.NoError(b, await(c.ready), proposers[i].name)
 	}
-	for _, callers := range []int{64, 1024} {
-		for afterLeader, role := range []string{"leader", "follower"} {
-			for i, c := range clusters {
-				b.Run(fmt.Sprintf("callers=%d/on=%s/impl=%s", callers, role, proposers[i].name), func(b *testing.B) {
-					var r result
-					for b.Loop() {
-						r.figures = measureProposals(b, c, afterLeader, callers)
-					}
-					r.report(b)
-				})
-			}
+	rows := []proposeRow{{64, "leader"}, {64, "follower"}, {1024, "leader"}, {1024, "follower"}}
+	if link == middle {
+		rows = append(rows, proposeRow{4096, "follower"})
+	}
+	for _, row := range rows {
+		afterLeader := slices.Index([]string{"leader", "follower"}, row.on)
+		for i, c := range clusters {
+			b.Run(fmt.Sprintf("callers=%d/on=%s/impl=%s", row.callers, row.on, proposers[i].name), func(b *testing.B) {
+				var r result
+				for b.Loop() {
+					r.figures = measureProposals(b, c, afterLeader, row.callers)
+				}
+				r.report(b)
+			})
 		}
 	}
 }

@@ -21,7 +21,7 @@ import (
 var snapshotsTaken atomic.Int64
 
 // BenchmarkProposeOnDisk is like Propose, but measures a group in use, with its logs on disk. All libraries
-// take snapshots as often as Parley does by default: after 100,000 commands of 16 bytes, or about 62,600 of
+// take snapshots as often as Parley does for a large state: after 100,000 commands of 16 bytes, or about 62,600 of
 // 1 KiB. They then compact the log, and keep 10,000 entries. The snapshots are empty. Elections begin after one
 // to two seconds, so that a pause of the disk causes none.
 //
