@@ -168,6 +168,24 @@ func TestWideWindowsOpenEachSessionOnceInAStall(t *testing.T) {
 	})
 }
 
+// An opening waits 6.4 s behind the first commands, which is longer than the timeout of a forwarded request.
+// If each success began new openings, their ids would evict all other sessions in a long overload.
+func TestOpeningsOutlastASlowApply(t *testing.T) {
+	for _, node := range []string{"a", "b"} {
+		t.Run(node, func(t *testing.T) {
+			simulateWindow(t, 1, 256, func(t *testing.T, s *windowSite) {
+				s.slowApply(100*time.Millisecond, s.voters...)
+				requireSuccess(t, s.burst(node, 400, time.Hour))
+
+				s.slowApply(0, s.voters...)
+				before := s.otherEntries("a")
+				requireSuccess(t, s.burst(node, 256, time.Minute))
+				require.Equal(t, before, s.otherEntries("a"), "the ids are open")
+			})
+		})
+	}
+}
+
 func TestWideWindowsGiveTrueAnswersDuringClose(t *testing.T) {
 	for _, row := range []struct {
 		name, node string
