@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -152,4 +153,34 @@ func TestSnapshotOnDemandWhileProposing(t *testing.T) {
 		<-done
 		require.Len(t, s.waitForAll(), 1000)
 	})
+}
+
+func TestRestoreRefusesASecondBackup(t *testing.T) {
+	var file bytes.Buffer
+	simulate(t, noFaults, raft.Config{Voters: []string{"a"}}, func(t *testing.T, s *simulatedGroup) {
+		s.start("a")
+		must(s.leader().Propose(t.Context(), []byte("x")))
+		require.NoError(t, s.leader().Backup(t.Context(), &file))
+	})
+	backup := file.Bytes()
+	for name, test := range map[string]struct {
+		rest io.Reader
+		want string
+	}{
+		"padding":         {bytes.NewReader(make([]byte, 10240)), ""},
+		"second backup":   {bytes.NewReader(backup), "another backup follows"},
+		"one after 4 KiB": {bytes.NewReader(append(make([]byte, 4096), backup...)), "another backup follows"},
+		"failed read":     {iotest.ErrReader(io.ErrClosedPipe), io.ErrClosedPipe.Error()},
+	} {
+		t.Run(name, func(t *testing.T) {
+			storage := raft.NewMemoryStorage()
+			err := raft.Restore(storage, raft.Identity{Node: "a"}, raft.Membership{Voters: []string{"a"}}, io.MultiReader(bytes.NewReader(backup), test.rest))
+			if test.want == "" {
+				require.NoError(t, err)
+				return
+			}
+			require.ErrorContains(t, err, test.want)
+			require.Zero(t, must(storage.Load()).Snapshot.Index)
+		})
+	}
 }

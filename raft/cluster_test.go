@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"log/slog"
 	"runtime"
 	"runtime/debug"
 	"sync"
@@ -17,7 +18,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	debug.SetGCPercent(400) // the heap is small, so the default would collect all the time
+	debug.SetGCPercent(400)                        // the heap is small, so the default would collect all the time
+	slog.SetDefault(slog.New(slog.DiscardHandler)) // most tests cause warnings
 	goleak.VerifyTestMain(m)
 }
 

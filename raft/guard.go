@@ -7,6 +7,7 @@ import (
 
 	"github.com/parley-go/parley/internal/raftguard"
 	"github.com/parley-go/parley/raft/internal/peer"
+	"github.com/parley-go/parley/raft/internal/snapshot"
 )
 
 // Package server keeps a group from beginning a second time, through the interfaces of package raftguard.
@@ -102,7 +103,7 @@ func describeData(r peer.Report) raftguard.Data {
 	switch {
 	case r.Group == 0 && r.Applied == 0:
 		return raftguard.EmptyLog
-	case r.Group == 0 && r.Applied >= skippedIndexes:
+	case r.Group == 0 && r.Applied >= snapshot.SkippedIndexes:
 		return raftguard.OnlyBackup
 	}
 	return raftguard.Committed
