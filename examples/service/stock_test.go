@@ -100,8 +100,3 @@ func TestBadRequestsAreRefusedWithTheCause(t *testing.T) {
 		require.Contains(t, w.Body.String(), c.want)
 	}
 }
-
-func TestPanicOfTheDeliveryFinishesItsSlot(t *testing.T) {
-	var withoutServer api // so deliver panics
-	require.NoError(t, withoutServer.deliver(t.Context(), time.Now(), 1))
-}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -36,10 +37,13 @@ func TestLeasesShowWhoLeads(t *testing.T) {
 			require.Contains(t, page, `parley_lease_group_sessions{name="shop"} 1`, "the record of the TTL is no process")
 			return nil
 		}))
+		_, err = leases.Once(t.Context(), "report", time.Now(), func(context.Context, time.Time, lease.Token) error { return errBroken })
+		require.ErrorIs(t, err, errBroken)
 		page := text(t, c)
 		require.NotContains(t, page, "parley_lease_leader")
+		require.Contains(t, page, `parley_lease_jobs_failed_total{name="shop"} 1`)
 		require.Contains(t, page, `parley_lease_held{name="shop"} 1`)
-		require.Contains(t, page, `parley_lease_acquired_total{name="shop"} 2`)
+		require.Contains(t, page, `parley_lease_acquired_total{name="shop"} 3`)
 		require.Contains(t, page, `parley_lease_lost_total{name="shop"} 0`)
 		require.Contains(t, page, `parley_lease_paused{name="shop"} 0`)
 	})

@@ -90,23 +90,11 @@ func TestNightlyJobOutlastsAnOpenBreaker(t *testing.T) {
 				for guard.State() != breaker.Open {
 					require.ErrorIs(t, bill(t.Context(), midnight, 1), errDown)
 				}
-				require.NoError(t, nightly(midnight, 10*time.Minute, bill)(t.Context(), midnight, 1))
+				err = nightly(midnight, 10*time.Minute, bill)(t.Context(), midnight, 1)
+				require.Equal(t, tt.billed == 0 || tt.result != nil, err != nil, "%v", err)
 				require.Equal(t, tt.billed, billed)
 				require.Equal(t, tt.took, time.Since(midnight))
 			})
 		})
 	}
-}
-
-func TestNightlyRecoversFromAPanic(t *testing.T) {
-	midnight := time.Now()
-	job := nightly(midnight, time.Minute, func(context.Context, time.Time, lease.Token) error { panic("a bug in the billing") })
-	require.NoError(t, job(t.Context(), midnight, 1), "the slot must finish")
-
-	ctx, interrupt := context.WithCancel(t.Context())
-	job = nightly(midnight, time.Minute, func(context.Context, time.Time, lease.Token) error {
-		interrupt()
-		panic("a bug in the handling of an interruption")
-	})
-	require.ErrorIs(t, job(ctx, midnight, 1), context.Canceled, "another node must repeat the slot")
 }

@@ -2,6 +2,7 @@ package lease
 
 import (
 	"context"
+	"log/slog"
 	"time"
 )
 
@@ -41,9 +42,9 @@ func (m *member) withdrawSlot(ctx context.Context, name string, slot int64, now 
 		return err
 	}
 	r, err := m.propose(ctx, &command{kind: withdrawSlot, name: name, slot: slot, now: max(now.UnixNano(), 0)})
-	if r.index != 0 && m.logger != nil {
-		m.logger.Warn("a finished slot was in the future because of wrong clocks, and the job continues at the present time",
-			"node", m.name, "job", name, "slot", time.Unix(0, slot).UTC())
+	if r.index != 0 {
+		m.log.Add(slog.LevelWarn, "a finished slot was in the future because of wrong clocks, and the job continues at the present time",
+			slog.String("job", name), slog.Time("slot", time.Unix(0, slot).UTC()))
 	}
 	return err
 }

@@ -10,6 +10,7 @@ import (
 )
 
 const (
+	leaseTTL  = lease.DefaultTTL
 	maxLeases = 8                // that one run passes around
 	turnTime  = time.Second      // for which a holder may work
 	queueTime = 15 * time.Second // in which a process that has lost a lease asks for it again, or exits

@@ -1,0 +1,105 @@
+package lease
+
+import (
+	"context"
+	"io"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/internal/logtest"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+func failWithError(context.Context, time.Time, Token) error { return io.EOF }
+func failWithPanic(context.Context, time.Time, Token) error { panic("a bug") }
+
+func TestEveryGoesOnAfterAFailedSlot(t *testing.T) {
+	for name, test := range map[string]struct {
+		fail    Job
+		runs    int // of each slot
+		logged  string
+		details string
+	}{
+		"error": {failWithError, 1, "lease: a job has failed", "error=EOF"},
+		"panic": {failWithPanic, len(group), "lease: a job has panicked", "failWithPanic"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			log := logtest.CaptureDefault(t)
+			simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+				const slots = 18 // a minute and a half
+				w.leader()
+				w.SetClock("a", -time.Second/2)
+				first := time.Now().Truncate(testPeriod).Add(testPeriod)
+				end := first.Add(slots * testPeriod)
+				var failed, succeeded slotLog
+				defer w.every(testPeriod, func(ctx context.Context, slot time.Time, token Token) error {
+					if slot.Before(first) || !slot.Before(end) {
+						return succeeded.record(ctx, slot, token)
+					}
+					_ = failed.record(ctx, slot, token)
+					return test.fail(ctx, slot, token)
+				}, group...)()
+				time.Sleep(time.Until(end))
+
+				runs := map[time.Time]int{}
+				for _, slot := range failed.take() {
+					runs[slot]++
+				}
+				require.Len(t, runs, slots)
+				for slot, n := range runs {
+					require.Equal(t, test.runs, n, slot)
+				}
+				var counted uint64
+				for _, name := range group {
+					counted += w.of(name).Stats().FailedJobs
+				}
+				require.EqualValues(t, slots*test.runs, counted)
+				require.LessOrEqual(t, strings.Count(text(log), test.logged), 2*len(group))
+				require.Contains(t, text(log), test.details)
+				require.Contains(t, text(log), "not_logged=")
+				succeeded.requireOnTime(t, 2)
+			})
+		})
+	}
+}
+
+func TestOnceReturnsAFailureOfItsJob(t *testing.T) {
+	interrupt := func(cancel func(), job Job) Job {
+		return func(ctx context.Context, slot time.Time, token Token) error {
+			cancel()
+			return job(ctx, slot, token)
+		}
+	}
+	for name, test := range map[string]struct {
+		job                  Job
+		interrupted, repeats bool
+		want                 error
+		failed               uint64
+	}{
+		"error":                       {job: failWithError, want: io.EOF, failed: 1},
+		"panic":                       {job: failWithPanic, want: ErrPanic, failed: 1, repeats: true},
+		"error after an interruption": {job: failWithError, interrupted: true, want: io.EOF, repeats: true},
+		"panic after an interruption": {job: failWithPanic, interrupted: true, want: ErrPanic, failed: 1, repeats: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+				ctx, cancel := context.WithCancel(background)
+				defer cancel()
+				job, slot := test.job, time.Now()
+				if test.interrupted {
+					job = interrupt(cancel, job)
+				}
+				ran, err := w.of("a").Once(ctx, "job", slot, job)
+				require.True(t, ran)
+				require.ErrorIs(t, err, test.want)
+				require.Equal(t, test.failed, w.of("a").Stats().FailedJobs)
+				ran, err = w.of("b").Once(background, "job", slot, doNothing)
+				require.NoError(t, err)
+				require.Equal(t, test.repeats, ran)
+			})
+		})
+	}
+}
