@@ -2,14 +2,21 @@ package server_test
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/internal/logtest"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/transport/sim"
@@ -76,4 +83,51 @@ func TestOrdinaryStopLogsNoError(t *testing.T) {
 		require.NoError(t, s.Close())
 	})
 	require.Empty(t, log)
+}
+
+func TestLivenessFailsAfterAFailureWithoutRun(t *testing.T) {
+	simulateAlone(t, raft.Config{StateMachine: &counter{}}, func(t *testing.T, s *server.Server) {
+		probe := func() *httptest.ResponseRecorder {
+			time.Sleep(time.Second)
+			w := httptest.NewRecorder()
+			s.Health.Liveness().ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/healthz", nil))
+			return w
+		}
+		require.Equal(t, http.StatusOK, probe().Code)
+		s.Go(func(context.Context) error { return errors.New("wrong password of user 4711") })
+		w := probe()
+		require.Equal(t, http.StatusServiceUnavailable, w.Code)
+		require.NotContains(t, w.Body.String(), "4711")
+	})
+}
+
+func TestLogIsEmptyWhileCalmAndStopsGrowingInAnOutage(t *testing.T) {
+	log := logtest.CaptureDefault(t)
+	abc := []string{"a", "b", "c"}
+	simulate(t, 1, abc, nil, func(t *testing.T, s *site) {
+		s.logger = slog.Default()
+		s.crash("a")
+		s.start("a")
+		s.requireReady(abc...)
+		var done atomic.Int64
+		s.runJob("a", &done)
+		time.Sleep(30 * time.Second)
+		calm := log.Lines()
+		time.Sleep(time.Minute)
+		require.Equal(t, calm, log.Lines())
+
+		ofGroups := regexp.MustCompile(`msg="(server|raft|lease): `) // gossip and tcp test their own lines
+		groupLines := func() []string {
+			return slices.DeleteFunc(log.Lines(), func(line string) bool { return !ofGroups.MatchString(line) })
+		}
+		before := groupLines()
+		s.crash("b")
+		s.crash("c")
+		time.Sleep(time.Minute)
+		outage := groupLines()
+		require.Contains(t, strings.Join(outage, "\n"), "no leader")
+		require.LessOrEqual(t, len(outage)-len(before), 4, outage)
+		time.Sleep(5 * time.Minute)
+		require.Equal(t, outage, groupLines())
+	})
 }
