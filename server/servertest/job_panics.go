@@ -26,7 +26,7 @@ func (p panicReporter) Handle(_ context.Context, r slog.Record) error {
 		attrs, panicked = append(attrs, a), panicked || errors.Is(err, lease.ErrPanic)
 	}
 	if panicked {
-		p.journal.failf(rulePanic, "%v", attrs)
+		p.journal.failf(ruleJobPanic, "%v", attrs)
 	}
 	return nil
 }
