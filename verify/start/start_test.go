@@ -72,7 +72,7 @@ func TestGettingStarted(t *testing.T) {
 		require.Error(t, err)
 		require.Contains(t, output, `a is cut off, but reads "green"`)
 		require.Contains(t, output, "SIM_SEED=")
-		require.Contains(t, output, "WARN gossip: ", "a test that fails prints the log")
+		require.Contains(t, output, "gossip: member joined", "a test that fails prints the log")
 	})
 }
 
