@@ -11,6 +11,7 @@ import (
 
 	"github.com/parley-go/parley/internal/logtest"
 	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/transport/sim"
 )
 
 func TestDefaultLogIsEmptyWhileCalmAndStopsGrowingInAnOutage(t *testing.T) {
@@ -48,4 +49,21 @@ func TestDefaultLogIsEmptyWhileCalmAndStopsGrowingInAnOutage(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRepeatedFailureOfASnapshotGetsFewLines(t *testing.T) {
+	log := logtest.CaptureDefault(t)
+	sim.Run(t, noFaults, func(w *sim.World) {
+		t, storage := w.T(), &faultyStorage{MemoryStorage: raft.NewMemoryStorage()}
+		storage.failsCreate.Store(true)
+		n := must(raft.Start(raft.Config{Transport: w.Join("a"), Storage: storage, StateMachine: &recorder{}, Voters: []string{"a"}}))
+		must(n.Propose(t.Context(), nil))
+		for range 100 {
+			require.ErrorIs(t, n.Snapshot(t.Context()), errFull)
+		}
+		require.NoError(t, n.Close())
+		lines := log.Lines()
+		require.Len(t, lines, 8+3, "the first eight, and the powers of two")
+		require.Regexp(t, `raft: snapshot failed.* count=64 `, lines[len(lines)-1])
+	})
 }

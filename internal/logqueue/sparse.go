@@ -13,7 +13,7 @@ func OrSparseDefault(logger *slog.Logger) *slog.Logger {
 	if logger != nil {
 		return logger
 	}
-	return slog.New(sparse{OrDefault(nil).Handler(), &messages{series: map[string]*Series{}}})
+	return slog.New(sparse{OrDefault(nil).Handler(), new(messages)})
 }
 
 // Private marks an error that may quote the data or the secrets of a user. Only a logger that the
@@ -64,6 +64,9 @@ type messages struct {
 func (m *messages) seriesOf(message string) *Series {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if m.series == nil {
+		m.series = map[string]*Series{}
+	}
 	if m.series[message] == nil {
 		m.series[message] = new(Series)
 	}
