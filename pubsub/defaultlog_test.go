@@ -89,3 +89,30 @@ func TestDroppedMessagesAreLoggedByDefault(t *testing.T) {
 	require.Len(t, log.Lines(), 8+3, "about 100 files are dropped")
 	require.Contains(t, log.Lines()[0], "retention dropped unsettled messages")
 }
+
+// A spool is a slog.Handler that appends to a Log. Like the handlers of slog, it takes one record at a time.
+type spool struct {
+	slog.Handler
+	f    *fixture
+	lock chan struct{}
+}
+
+func (s spool) Handle(ctx context.Context, r slog.Record) error {
+	s.lock <- struct{}{}
+	defer func() { <-s.lock }()
+	_, err := s.f.Append(ctx, "t", "", []byte(r.Message))
+	return err
+}
+
+func TestDefaultLoggerMayAppendToTheLogThatWarns(t *testing.T) {
+	logtest.CaptureDefault(t)
+	withLog(t, LogConfig{MaxBytes: 8 << 10, DropUnsettled: true}, func(t *testing.T, f *fixture) {
+		f.consumeBriefly(Group{}, succeed)
+		slog.SetDefault(slog.New(spool{slog.Default().Handler(), f, make(chan struct{}, 1)}))
+		for range 1000 {
+			slog.Info("a request was served")
+		}
+		time.Sleep(time.Minute)
+		require.NotZero(t, f.status().Dropped)
+	})
+}

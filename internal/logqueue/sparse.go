@@ -4,11 +4,13 @@ import (
 	"context"
 	"log/slog"
 	"sync"
+	"time"
 )
 
 // OrSparseDefault is like OrDefault, for an owner whose warnings repeat with its load. The default logger
 // treats the records with one message as a Series, and adds their count from the second one on. It
-// leaves out the text of a Private error. The owner must have a fixed set of messages.
+// leaves out the text of a Private error, and waits for slog.Default for at most a second. The owner
+// must have a fixed set of messages.
 func OrSparseDefault(logger *slog.Logger) *slog.Logger {
 	if logger != nil {
 		return logger
@@ -45,7 +47,18 @@ func (s sparse) Handle(ctx context.Context, r slog.Record) error {
 	if count > 1 {
 		public.AddAttrs(slog.Uint64("count", count))
 	}
-	return s.Handler.Handle(ctx, public)
+	// slog.Default may wait for this very caller, if it writes to a queue whose Append warns. The Series
+	// bounds the goroutines that it can hold.
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		_ = s.Handler.Handle(ctx, public) // slog.Logger ignores the error, too
+	}()
+	select {
+	case <-done:
+	case <-time.After(briefWait):
+	}
+	return nil
 }
 
 func (s sparse) WithAttrs(attrs []slog.Attr) slog.Handler {

@@ -5,6 +5,8 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -35,4 +37,22 @@ func TestOnlyTheLoggerOfTheUserGetsAPrivateError(t *testing.T) {
 	require.Len(t, log.Lines(), 1)
 	require.NotContains(t, log.Lines()[0], "hunter2")
 	require.Contains(t, own.String(), `"error":"hunter2"`)
+}
+
+type blockedWriter chan struct{}
+
+func (w blockedWriter) Write(p []byte) (int, error) {
+	<-w
+	return len(p), nil
+}
+
+func TestSparseDefaultWaitsASecondForALoggerThatBlocks(t *testing.T) {
+	logtest.CaptureDefault(t)
+	synctest.Test(t, func(t *testing.T) {
+		blocked, start := make(blockedWriter), time.Now()
+		defer close(blocked)
+		slog.SetDefault(slog.New(slog.NewTextHandler(blocked, nil)))
+		logqueue.OrSparseDefault(nil).Warn("failed")
+		require.Equal(t, time.Second, time.Since(start))
+	})
 }
