@@ -92,7 +92,8 @@ func startWith(config server.Config, machine raft.StateMachine) (servertest.Node
 	if err != nil {
 		return servertest.Node{}, err
 	}
-	page, err := admin.New(admin.Config{}, admin.Raft("state", s.Node), admin.Leases("lease", s.Leases),
+	access := admin.Config{Authorize: admin.Token("secret")} // as in a main function
+	page, err := admin.New(access, admin.Raft("state", s.Node), admin.Leases("lease", s.Leases),
 		admin.Gossip("members", s.Cluster), admin.Transport("network", s.Transport))
 	return servertest.Node{Server: s, Admin: page}, err
 }
