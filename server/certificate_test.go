@@ -8,11 +8,20 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/transport/sim"
 	"github.com/parley-go/parley/transport/tcp"
 )
 
 const twoYears = 2 * 365 * 24 * time.Hour
+
+func writeCredentials(t *testing.T, dir string, c tcp.Credentials) {
+	require.NoError(t, os.MkdirAll(dir, 0o700))
+	for file, content := range map[string][]byte{"authority.crt": c.Authority, "node.crt": c.Certificate, "node.key": c.Key} {
+		require.NoError(t, os.WriteFile(filepath.Join(dir, file), content, 0o600))
+	}
+}
 
 // restartWithTLS restarts the voters with certificates that last a year, and makes a the leader.
 func (s *site) restartWithTLS() {
@@ -24,10 +33,7 @@ func (s *site) restartWithTLS() {
 		s.crash(name)
 		c, err := authority.Issue(name)
 		require.NoError(t, err)
-		require.NoError(t, os.Mkdir(filepath.Join(s.certificates, name), 0o700))
-		for file, content := range map[string][]byte{"authority.crt": c.Authority, "node.crt": c.Certificate, "node.key": c.Key} {
-			require.NoError(t, os.WriteFile(filepath.Join(s.certificates, name, file), content, 0o600))
-		}
+		writeCredentials(t, filepath.Join(s.certificates, name), c)
 	}
 	for _, name := range s.voters {
 		s.start(name)
@@ -37,6 +43,24 @@ func (s *site) restartWithTLS() {
 		require.NoError(t, group.TransferLeadership(s.within(time.Minute), "a"))
 	}
 	time.Sleep(5 * time.Second) // until all nodes are connected
+}
+
+func TestStartRefusesTheCertificateOfAClient(t *testing.T) {
+	authority, err := tcp.NewAuthority()
+	require.NoError(t, err)
+	c, err := authority.IssueClient("a")
+	require.NoError(t, err)
+	dir := t.TempDir()
+	writeCredentials(t, dir, c)
+	s, err := server.Start(server.Config{
+		Cluster: "test", Name: "a", Voters: []string{"a"}, Listen: "127.0.0.1:0", Dir: t.TempDir(), Certificates: dir,
+		Raft: raft.Config{StateMachine: &counter{}},
+	})
+	if err == nil {
+		defer s.Close()
+	}
+	require.ErrorIs(t, err, server.ErrInvalid)
+	require.ErrorContains(t, err, dir+" has the certificate of a client")
 }
 
 func TestLeaderWithAnInvalidCertificateHandsOver(t *testing.T) {

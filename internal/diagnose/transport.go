@@ -91,7 +91,7 @@ func Connections(self string, s tcp.Stats) []Problem {
 		refusal(untrusted, "this node refuses the certificate of ", "compare the authorities, the certificates and the clocks of both sides"),
 		refusal(refusing, "the connections of this node are refused by ", "compare the certificates, the names and the clocks of both sides"),
 		refusal(denied, "because of Config.Allow or a client's certificate, this node refuses calls or messages of ",
-			"correct Allow, give the sender the certificate of a node, or stop the sender"),
+			"correct Allow, restart the sender with the certificate of a node, or stop the sender"),
 	)
 }
 
