@@ -184,6 +184,30 @@ func TestLastingFailureOfDiscoveryIsLoggedOnce(t *testing.T) {
 	})
 }
 
+// A lonelyNode finds every address closed.
+type lonelyNode struct{ *sim.Transport }
+
+func (lonelyNode) Identify(_ context.Context, address string) (string, error) {
+	return "", errors.New(address + " refuses the connection")
+}
+
+func TestSeedsThatStayDownGetFewLines(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, node := w.T(), w.Join("a")
+		var logged strings.Builder
+		a := join(t, node, func(c *gossip.Config) {
+			c.Transport, c.Seeds = lonelyNode{node}, nil
+			c.Cluster, c.Addresses, c.Address = "test", gossip.NewAddresses(nil), "a:1"
+			c.Discover = func(context.Context) ([]string, error) { return []string{"b:1", "c:1", "d:1", "e:1"}, nil }
+			c.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+		})
+		time.Sleep(10 * time.Minute)
+		require.NoError(t, a.Close())
+		require.Contains(t, logged.String(), "refuses the connection")
+		require.Less(t, strings.Count(logged.String(), "no seed was found"), 20)
+	})
+}
+
 func TestPortZeroIsRefusedWhereNoNodeCouldAnswer(t *testing.T) {
 	for name, test := range map[string]struct {
 		config  gossip.Config
