@@ -3,9 +3,11 @@ package lease
 import (
 	"bytes"
 	"context"
+	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/internal/logtest"
@@ -104,5 +106,58 @@ func TestWaitAfterARestoreIsNamedAndEndsWithTheFirstEpoch(t *testing.T) {
 		start := time.Now()
 		w.acquire(restart(), "other")
 		require.Less(t, time.Since(start), testTTL/2)
+	})
+}
+
+// The new group has a tenth of the TTL, so only the record in its data makes it wait long enough.
+func TestOneHolderWithFaultsDuringTheWaitAfterARestore(t *testing.T) {
+	sim.Seeds(t, 2, func(t *testing.T, seed uint64) {
+		simulate(t, sim.Config{Seed: seed}, func(t *testing.T, w *world) {
+			w.acquire(w.connect("process with a session"), "other")
+			old, random := w.loseGroup(), w.Rand("faults")
+			all, recovers := raft.Membership{Voters: group}, random.IntN(2) == 0
+			w.ttl, w.voters = testTTL/10, nil
+			for _, name := range group {
+				storage, err := raft.NewMemoryStorage(), error(nil)
+				if !recovers {
+					err = raft.Restore(storage, raft.Identity{Group: groupName, Node: name}, all, bytes.NewReader(old.backup.Bytes()))
+				} else if name == "a" {
+					storage = old.disk
+					_, err = raft.Recover(storage, all)
+				}
+				require.NoError(t, err)
+				w.disks[name].MemoryStorage = storage
+				w.Cut("x", name)
+				w.Restart(name, w.start)
+			}
+
+			var takers sync.WaitGroup
+			defer takers.Wait()
+			for _, l := range []*Leases{w.of("process with a session"), w.connect("new process")} {
+				takers.Go(func() {
+					held, err := l.AcquireWithin(background, "job", 10*testTTL)
+					if assert.NoError(t, err) {
+						assert.ErrorIs(t, context.Cause(old.held.Context()), ErrLost, "one holder")
+						assert.Greater(t, held.Token(), old.held.Token())
+						held.Release()
+					}
+				})
+			}
+			for range 8 {
+				time.Sleep(time.Duration(random.Int64N(int64(testTTL / 5))))
+				name := group[random.IntN(len(group))]
+				ctx, cancel := context.WithTimeout(background, w.ttl)
+				switch node := w.of(name).Node(); random.IntN(3) { // the calls fail while there is no leader
+				case 0:
+					_ = node.TransferLeadership(ctx, name)
+				case 1:
+					_ = node.Snapshot(ctx)
+				case 2:
+					w.crash(name)
+					w.Restart(name, w.start)
+				}
+				cancel()
+			}
+		})
 	})
 }

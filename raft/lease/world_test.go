@@ -30,6 +30,7 @@ type world struct {
 	wrap      func(node string, t transport.Transport) transport.Transport // for processes outside of the group
 	diskDelay time.Duration                                                // the longest
 	ttl       time.Duration                                                // of the nodes that start next
+	voters    []string                                                     // of the nodes that start next
 
 	notReady sync.Map // the names of the nodes of the group whose Config.CheckReady fails
 
@@ -72,7 +73,7 @@ func simulate(t *testing.T, config sim.Config, f func(t *testing.T, w *world)) {
 
 func newWorld(s *sim.World) *world {
 	return &world{
-		World: s, ttl: testTTL, clock: func(now func() moment) func() moment { return now },
+		World: s, ttl: testTTL, voters: group, clock: func(now func() moment) func() moment { return now },
 		wrap:  func(_ string, t transport.Transport) transport.Transport { return t },
 		disks: map[string]*disk{}, stops: map[string]func(){}, leases: map[string]*Leases{},
 	}
@@ -101,7 +102,7 @@ func (w *world) start(t *sim.Transport) {
 		}
 		return nil
 	}
-	l, err := Start(host, Config{Storage: w.disks[name], Voters: group, TTL: w.ttl, CheckReady: checkReady})
+	l, err := Start(host, Config{Storage: w.disks[name], Voters: w.voters, TTL: w.ttl, CheckReady: checkReady})
 	require.NoError(w.T(), err)
 	w.leases[name], w.stops[name] = l, func() { _ = l.Close(); _ = host.Close() }
 }
