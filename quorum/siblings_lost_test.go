@@ -2,6 +2,8 @@ package quorum_test
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -59,6 +61,52 @@ func TestTwoDeadNodesAreRemovedWithOneCallEach(t *testing.T) {
 		err = c.nodes["a"].Reconfigure(c.within(10*time.Second), withLost(epoch(3, abc...), "e"))
 		require.NoError(t, err, "both changes must end")
 		c.requireCarts(allChangeKeys(), "old")
+	})
+}
+
+// With an N of 1, c is the only new owner of some keys of d. It dies before it has copied them.
+func TestALostNewOwnerGivesUpNoKeyOfALeavingNode(t *testing.T) {
+	sim.Run(t, sim.Config{Faults: nearLinks}, func(w *sim.World) {
+		t, c := w.T(), &changeWorld{world: newWorld(w, siblings(quorum.Config{N: 1}), "a", "b", "c", "d")}
+		c.join("a", "b", "c", "d")
+		keys := slices.DeleteFunc(c.addToAll("a", "old"), func(key string) bool { return c.stored("d", key) == "" })
+		c.stop("c", true)
+		require.Error(t, c.nodes["a"].Reconfigure(c.within(10*time.Second), epoch(1, abc...)))
+		require.NoError(t, c.nodes["a"].Reconfigure(c.within(time.Minute), withLost(epoch(2, "a", "b"), "c")))
+		c.requireCarts(keys, "old")
+	})
+}
+
+// The others have copied from the leaving node d when it acknowledges writes together with c. It returns
+// only after c is declared lost.
+func TestALostNewOwnerGivesUpNoWriteThatALeavingNodeHas(t *testing.T) {
+	simulateChange(t, 1, func(t *testing.T, c *changeWorld) {
+		staying := []string{"a", "b", "e"}
+		c.reconfigure("a", 1, "a", "b", "c", "d", "e")
+		c.Partition([]string{"c"}, staying)
+		require.Error(t, c.nodes["a"].Reconfigure(c.within(10*time.Second), epoch(2, "a", "b", "c", "e")))
+		c.Partition([]string{"c", "d"}, staying)
+		c.wait(5 * time.Second)
+		keys := slices.DeleteFunc(c.addToAll("d", "new"), func(key string) bool { return !strings.Contains(c.stored("d", key), "new") })
+		require.NotEmpty(t, keys)
+		c.stop("c", true)
+		time.AfterFunc(10*time.Second, c.Heal)
+		require.NoError(t, c.nodes["a"].Reconfigure(c.within(time.Minute), withLost(epoch(3, staying...), "c")))
+		c.requireCarts(keys, "new old")
+	})
+}
+
+// The removal of c waits for d, and is taken back.
+func TestAChangeThatIsTakenBackEndsTheDeclarationOfALoss(t *testing.T) {
+	simulateChange(t, 1, func(t *testing.T, c *changeWorld) {
+		c.reconfigure("a", 1, "a", "b", "c", "d", "e")
+		c.stop("c", false)
+		c.stop("d", false)
+		require.Error(t, c.nodes["a"].Reconfigure(c.within(10*time.Second), withLost(epoch(2, "a", "b", "d", "e"), "c")))
+		require.Error(t, c.nodes["a"].Reconfigure(c.within(10*time.Second), epoch(3, "a", "b", "c", "d", "e")))
+		c.restart("d")
+		c.wait(10 * time.Second)
+		require.Less(t, c.nodes["a"].Status().Progress, 1.0, "a must still wait for the writes of c")
 	})
 }
 
