@@ -55,7 +55,7 @@ func TestDefaultWindowKeepsServingInAnOverload(t *testing.T) {
 	}{
 		{"slow nodes", 2 * ms, []string{"a", "b", "c"}, []load{{node: "b", calls: 8, steps: 300, timeout: time.Second}}, 450},
 		// The follower cannot see that Apply, so its window widens until callers give up.
-		{"a slow leader", 2 * ms, []string{"a"}, []load{{node: "b", calls: 8, steps: 800, timeout: 600 * ms}}, 350},
+		{"a slow leader", 2 * ms, []string{"a"}, []load{{node: "b", calls: 8, steps: 1200, timeout: 600 * ms}}, 350},
 		{"early cancellations", 2 * ms, []string{"a", "b", "c"}, []load{
 			{node: "b", calls: 10, steps: 300, timeout: time.Second}, {node: "b", calls: 1, steps: 300, timeout: 8 * ms},
 		}, 450},
