@@ -11,10 +11,16 @@ import (
 	"github.com/parley-go/parley/transport/sim"
 )
 
-// withLongLog runs f with the voters a, b and c, of which a leads, and the empty nodes d and e. These
-// need 10 s for the log, which is more than the timeout of a forwarded request. The change needs them.
-func withLongLog(t *testing.T, f func(t *testing.T, s *simulatedGroup, to raft.Membership)) {
-	simulate(t, noFaults, raft.Config{Voters: abc, JoinIfNotVoter: true, SnapshotBytes: raft.DefaultSnapshotBytes}, func(t *testing.T, s *simulatedGroup) {
+// withLongCopy runs f with the voters a, b and c, of which a leads, and the empty nodes d and e. These
+// need 10 s for the data, which is more than the timeout of a forwarded request. The change needs them.
+// With the default limits, most of the data is in a snapshot.
+func withLongCopy(t *testing.T, f func(t *testing.T, s *simulatedGroup, to raft.Membership)) {
+	t.Run("snapshot", func(t *testing.T) { withSnapshotBytes(t, 0, f) })
+	t.Run("log", func(t *testing.T) { withSnapshotBytes(t, raft.DefaultSnapshotBytes, f) })
+}
+
+func withSnapshotBytes(t *testing.T, limit int64, f func(t *testing.T, s *simulatedGroup, to raft.Membership)) {
+	simulate(t, noFaults, raft.Config{Voters: abc, JoinIfNotVoter: true, SnapshotBytes: limit}, func(t *testing.T, s *simulatedGroup) {
 		ctx, cancel := timeout(s, time.Minute)
 		defer cancel()
 		s.start(abc...)
@@ -26,6 +32,7 @@ func withLongLog(t *testing.T, f func(t *testing.T, s *simulatedGroup, to raft.M
 			require.NoError(t, err)
 		}
 		s.pass(2 * time.Second)
+		require.Equal(t, limit == 0, a.Stats().Snapshots > 0)
 		for _, name := range []string{"d", "e"} {
 			s.start(name)
 			for _, from := range abc {
@@ -44,7 +51,7 @@ func (s *simulatedGroup) reconfigureWithin(d time.Duration, name string, to raft
 }
 
 func TestWritesGoOnWhileNewVotersCatchUp(t *testing.T) {
-	withLongLog(t, func(t *testing.T, s *simulatedGroup, to raft.Membership) {
+	withLongCopy(t, func(t *testing.T, s *simulatedGroup, to raft.Membership) {
 		to.Voters = []string{"a", "d", "e"}
 		ctx, cancel := timeout(s, time.Minute)
 		defer cancel()
@@ -62,7 +69,7 @@ func TestWritesGoOnWhileNewVotersCatchUp(t *testing.T) {
 }
 
 func TestGroupGoesOnIfNewVotersStopDuringTheCopy(t *testing.T) {
-	withLongLog(t, func(t *testing.T, s *simulatedGroup, to raft.Membership) {
+	withLongCopy(t, func(t *testing.T, s *simulatedGroup, to raft.Membership) {
 		time.AfterFunc(5*time.Second, func() { s.Partition(abc, []string{"d", "e"}) })
 		require.Error(t, s.reconfigureWithin(15*time.Second, "a", to))
 		require.Equal(t, abc, s.nodes["a"].Status().Membership.Voters)
@@ -74,7 +81,7 @@ func TestGroupGoesOnIfNewVotersStopDuringTheCopy(t *testing.T) {
 }
 
 func TestLongChangeThroughAFollowerSurvivesTheLeader(t *testing.T) {
-	withLongLog(t, func(t *testing.T, s *simulatedGroup, to raft.Membership) {
+	withLongCopy(t, func(t *testing.T, s *simulatedGroup, to raft.Membership) {
 		time.AfterFunc(3*time.Second, func() { _ = s.node("a").Close() })
 		require.NoError(t, s.reconfigureWithin(30*time.Second, "b", to))
 	})
@@ -82,10 +89,20 @@ func TestLongChangeThroughAFollowerSurvivesTheLeader(t *testing.T) {
 
 // The leader forgets the new voters between the calls, but they keep what they have got.
 func TestShortCallsFinishALongChange(t *testing.T) {
-	withLongLog(t, func(t *testing.T, s *simulatedGroup, to raft.Membership) {
+	withLongCopy(t, func(t *testing.T, s *simulatedGroup, to raft.Membership) {
 		for calls := 1; s.reconfigureWithin(2*time.Second, "b", to) != nil; calls++ {
 			require.Less(t, calls, 8)
 			s.pass(2 * time.Second)
 		}
+	})
+}
+
+// After its first request has timed out, b waits for its state machine before it sends the next one.
+func TestLongChangeThroughAFollowerThatLags(t *testing.T) {
+	withLongCopy(t, func(t *testing.T, s *simulatedGroup, to raft.Membership) {
+		time.AfterFunc(7*time.Second, s.states["b"].block())
+		_, err := s.nodes["a"].Propose(t.Context(), []byte("x"))
+		require.NoError(t, err)
+		require.NoError(t, s.reconfigureWithin(14*time.Second, "b", to))
 	})
 }
