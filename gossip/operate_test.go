@@ -208,6 +208,24 @@ func TestSeedsThatStayDownGetFewLines(t *testing.T) {
 	})
 }
 
+func TestLastingFailureOfDiscoveryIsLoggedAfterManyOthers(t *testing.T) {
+	sim.Run(t, sim.Config{}, func(w *sim.World) {
+		t, node, rounds := w.T(), w.Join("a"), 0
+		var logged strings.Builder
+		a := join(t, node, func(c *gossip.Config) {
+			c.Transport, c.Seeds, c.Logger = lonelyNode{node}, nil, slog.New(slog.NewTextHandler(&logged, nil))
+			c.Cluster, c.Addresses, c.Address = "test", gossip.NewAddresses(nil), "a:1"
+			c.Discover = func(context.Context) ([]string, error) {
+				rounds++
+				return nil, fmt.Errorf("failure %d", min(rounds, 10))
+			}
+		})
+		time.Sleep(10 * time.Minute)
+		require.NoError(t, a.Close())
+		require.Equal(t, 1, strings.Count(logged.String(), "failure 10"), logged.String())
+	})
+}
+
 func TestPortZeroIsRefusedWhereNoNodeCouldAnswer(t *testing.T) {
 	for name, test := range map[string]struct {
 		config  gossip.Config
