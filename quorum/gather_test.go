@@ -61,7 +61,7 @@ func TestGatherGivesUpAsSoonAsItIsImpossible(t *testing.T) {
 	require.Equal(t, 2, short.Need)
 	require.Equal(t, 3, short.Nodes)
 	require.Equal(t, 0, short.Answered)
-	require.EqualError(t, err, "quorum: 0 of 3 nodes answered, need 2: a: a: no disk; b: b: no disk")
+	require.EqualError(t, err, "quorum: 0 of 3 nodes answered, need 2: a: a: no disk; b: b: no disk (the others may be running, but are too few to wait for)")
 	require.Nil(t, short.Cause)
 }
 
