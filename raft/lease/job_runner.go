@@ -20,6 +20,7 @@ type jobRunner struct {
 
 	errors, panics failureLog
 	failedSlot     time.Time // the latest in which the job has failed
+	failure        string    // the error of failedSlot
 }
 
 // A failureLog limits the records of one kind of failure.
@@ -47,7 +48,7 @@ func (r *jobRunner) call(ctx context.Context, slot time.Time, token Token) (fini
 }
 
 func (r *jobRunner) fail(log *failureLog, text string, slot time.Time, err error, more ...slog.Attr) {
-	r.failedSlot = slot
+	r.failedSlot, r.failure = slot, fmt.Sprint(err)
 	r.leases.failedJobs.Add(1)
 	now := time.Now()
 	if now.Before(log.next) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/internal/logtest"
@@ -61,6 +62,40 @@ func TestEveryGoesOnAfterAFailedSlot(t *testing.T) {
 				require.Contains(t, text(log), test.details)
 				require.Contains(t, text(log), "not_logged=")
 				succeeded.requireOnTime(t, 2)
+			})
+		})
+	}
+}
+
+func TestFailedSlotIsListedUntilALaterOneFinishes(t *testing.T) {
+	for name, test := range map[string]struct {
+		fail   Job
+		reason string
+		next   string // the node that runs the later slot
+	}{
+		"error":                   {failWithError, "EOF", "a"},
+		"panic":                   {failWithPanic, ErrPanic.Error() + ": a bug", "a"},
+		"another node runs later": {failWithError, "EOF", "b"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+				w.leader()
+				w.SetClock("a", -time.Second/2) // b gets the slots, once it asks for them
+				first := time.Now().Truncate(testPeriod).Add(testPeriod)
+				defer w.every(testPeriod, func(ctx context.Context, slot time.Time, token Token) error {
+					if slot.Equal(first) {
+						return test.fail(ctx, slot, token)
+					}
+					assert.False(t, slot.After(first) && test.next != "a", "a has run a later slot")
+					return nil
+				}, "a")()
+				time.Sleep(time.Until(first.Add(testPeriod / 2)))
+				require.Equal(t, []FailingJob{{"job", first.UTC(), test.reason}}, w.of("a").Stats().Failing)
+				if test.next != "a" {
+					defer w.every(testPeriod, doNothing, test.next)()
+				}
+				time.Sleep(testPeriod)
+				require.Empty(t, w.of("a").Stats().Failing)
 			})
 		})
 	}

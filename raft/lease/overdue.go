@@ -21,6 +21,15 @@ type OverdueJob struct {
 	Reason string
 }
 
+// A FailingJob is a call of Every whose job has returned an error or panicked in this process. It is listed
+// until any process finishes a later slot. The group does not store failures, so no other process lists it.
+type FailingJob struct {
+	Name string
+	Slot time.Time
+	// Reason is the text of the error or of the panic.
+	Reason string
+}
+
 // A schedule is the progress of one call of Every. All times are monotonic.
 type schedule struct {
 	name   string
@@ -31,6 +40,13 @@ type schedule struct {
 	ttl      time.Duration // of the group
 	finished int64         // the latest finished slot that the group has reported
 	obstacle string        // what the call waits for; empty for the holder of the lease
+	failure  *FailingJob   // nil unless the latest slot has failed in this process
+}
+
+func (s *schedule) setFailure(failure *FailingJob) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.failure = failure
 }
 
 // waitFor notes what keeps the slot from running.
@@ -95,5 +111,19 @@ func (all *schedules) overdue(now time.Duration) (jobs []OverdueJob) {
 		}
 	}
 	slices.SortStableFunc(jobs, func(a, b OverdueJob) int { return cmp.Compare(a.Name, b.Name) })
+	return jobs
+}
+
+func (all *schedules) failing() (jobs []FailingJob) {
+	all.mu.Lock()
+	defer all.mu.Unlock()
+	for _, s := range all.all {
+		s.mu.Lock()
+		if s.failure != nil {
+			jobs = append(jobs, *s.failure)
+		}
+		s.mu.Unlock()
+	}
+	slices.SortStableFunc(jobs, func(a, b FailingJob) int { return cmp.Compare(a.Name, b.Name) })
 	return jobs
 }
