@@ -214,6 +214,7 @@ func TestPageWithAToken(t *testing.T) {
 
 	t.Log("After the token has changed, the data is marked as old, also if the user cancels.")
 	setSecret("the next token €")
+	b.waitUntil(asks)
 	b.waitFor("#result", "^the token is wrong$")
 	b.click("#cancel")
 	b.waitFor("#connection", "^refused$")
