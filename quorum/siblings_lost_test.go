@@ -96,6 +96,42 @@ func TestALostNewOwnerGivesUpNoWriteThatALeavingNodeHas(t *testing.T) {
 	})
 }
 
+// This is a limit in known-faults.md. All have copied, and c and the leaving node d miss the switch.
+func TestANodeThatIsLostAfterTheCopyGivesUpWritesOnlyWithAWOf1(t *testing.T) {
+	for _, w := range []int{1, 2} {
+		t.Run(fmt.Sprint("W=", w), func(t *testing.T) {
+			simulateChange(t, w, func(t *testing.T, c *changeWorld) {
+				staying, a := []string{"a", "b", "e"}, c.nodes["a"]
+				c.reconfigure("a", 1, "a", "b", "c", "d", "e")
+				c.wait(3 * time.Second)
+				var removal sync.WaitGroup
+				removal.Go(func() { _ = a.Reconfigure(c.within(10*time.Second), epoch(2, "a", "b", "c", "e")) })
+				eventually(t, "all have copied", func() bool {
+					s := a.Status()
+					return s.Changing && s.Progress == 1 &&
+						!slices.ContainsFunc(s.Peers, func(p quorum.PeerStatus) bool { return p.Progress < 1 || !p.Copied })
+				})
+				c.Partition([]string{"c", "d"}, staying)
+				removal.Wait()
+				require.True(t, a.Status().Changing)
+				keys := slices.DeleteFunc(c.addToAll("d", "new"), func(key string) bool { return !strings.Contains(c.stored("d", key), "new") })
+				require.Equal(t, w == 1, len(keys) > 0, "a higher W needs a second new owner")
+				c.stop("c", true)
+				time.AfterFunc(10*time.Second, c.Heal)
+				require.NoError(t, a.Reconfigure(c.within(time.Minute), withLost(epoch(3, staying...), "c")))
+				if w > 1 {
+					for _, key := range allChangeKeys() {
+						values, _, err := c.carts["a"].Get(t.Context(), key)
+						require.NoError(t, err)
+						require.Contains(t, text(values), "old")
+					}
+				}
+				c.requireCarts(keys, "old")
+			})
+		})
+	}
+}
+
 // The removal of c waits for d, and is taken back.
 func TestAChangeThatIsTakenBackEndsTheDeclarationOfALoss(t *testing.T) {
 	simulateChange(t, 1, func(t *testing.T, c *changeWorld) {
