@@ -2,12 +2,27 @@ package main
 
 import (
 	"log/slog"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 	"golang.org/x/text/encoding/unicode"
 )
+
+func TestHugeKeyFileIsRefused(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "keys.txt")
+	require.NoError(t, os.WriteFile(path, nil, 0o600))
+	require.NoError(t, os.Truncate(path, maxKeyFileMiB<<20))
+	text, err := readKeyFile(path)
+	require.NoError(t, err)
+	require.Equal(t, maxKeyFileMiB<<20, len(text))
+
+	require.NoError(t, os.Truncate(path, maxKeyFileMiB<<20+1))
+	_, err = readKeyFile(path)
+	require.EqualError(t, err, path+" is larger than 16 MiB, which is the limit")
+}
 
 func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
 	const plain = "sk-secret-0 ann\nsk-secret-1 José Ruiz\nsk-secret-2 ann\n"

@@ -6,7 +6,6 @@ import (
 	"os"
 )
 
-// maxFileMiB is enough for the keys of 200,000 users of the gateway.
 const maxFileMiB = 16
 
 // ReadSmallFile reads a token, keys or certificates. It refuses a file above 16 MiB, such as a backup
