@@ -67,7 +67,9 @@ func fill(name string, v reflect.Value) {
 		v.SetString("some " + name)
 	case reflect.Struct:
 		for i := range v.NumField() {
-			fill(v.Type().Field(i).Name, v.Field(i))
+			if field := v.Type().Field(i); field.IsExported() { // a time.Time stays zero
+				fill(field.Name, v.Field(i))
+			}
 		}
 	case reflect.Slice:
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
