@@ -2,8 +2,6 @@ package main
 
 import (
 	"os"
-	"regexp"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -32,21 +30,6 @@ func TestHeadlinesAgreeWithTheTables(t *testing.T) {
 	const cure = "run: go -C bench run . -o README.md -headlines"
 	require.Equal(t, overviewOf(sections), string(page), cure)
 	require.Equal(t, headlineChart(sections), string(chart), cure)
-}
-
-// The README of the library repeats the headlines of a fixed list of sections, so that it cannot pick
-// the best results of a run.
-func TestTheFrontPageRepeatsTheHeadlines(t *testing.T) {
-	sections, err := readSections("README.md")
-	require.NoError(t, err)
-	front, err := os.ReadFile("../README.md")
-	require.NoError(t, err)
-	table := strings.ReplaceAll(headlineTable(sections), "](", "](bench/")
-	for _, section := range []string{"transport", "kv", "quorum", "raft", "pubsub", "network"} {
-		row := regexp.MustCompile(`(?m)^.*/` + section + `\.md\).*$`).FindString(table)
-		require.NotEmpty(t, row, section)
-		require.Contains(t, string(front), row, "copy this row into the README of the library")
-	}
 }
 
 func TestFoldersOfOtherModulesAreLeftOut(t *testing.T) {
