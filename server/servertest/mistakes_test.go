@@ -34,7 +34,7 @@ func TestReadWithoutBarrierIsFound(t *testing.T) {
 	t.Log(failure)
 	require.Contains(t, failure, "which was acknowledged before")
 
-	manual, err := os.ReadFile("../../docs/servertest.md")
+	manual, err := os.ReadFile("../../docs/simulation.md")
 	require.NoError(t, err)
 	lines := strings.Split(failure, "\n")
 	require.True(t, strings.Contains(string(manual), lines[0]+"\n"+lines[1]), "the manual shows another output")
