@@ -239,7 +239,8 @@ func TestNodesThatLosePacketsAreRemoved(t *testing.T) {
 }
 
 // requireOneAccusationAtMost allows a single report of a healthy member as failed, by a lossy node.
-// Seed 238845255 needs that: docs/known-faults.md#two-lossy-members-accuse-a-healthy-one
+// Seed 238845255 needs that. Two lossy nodes can form a majority, because each skips the
+// observers that it does not hear.
 func requireOneAccusationAtMost(w *world, lossy []int) {
 	require.LessOrEqual(w.t, w.falseFailures(), 1, w.failures)
 	for report := range w.failures {

@@ -19,7 +19,7 @@ import (
 
 // randomLiar changes half of a member's votes and responses. It signs the changed votes.
 // It does not time its offers of checkpoints, with which it could keep a node behind:
-// docs/known-faults.md#malicious-member-keeps-a-pbft-node-behind
+// SAFETY.md#open-points
 func randomLiar(group Group, name string, seed uint64, lying *atomic.Bool) tap {
 	s, _ := newSigner(group, keyOf(name))
 	// The choice depends only on the seed and the occasion, and not on the order of goroutines.

@@ -72,7 +72,7 @@ func TestTheLimitOfReservationsLosesNoValue(t *testing.T) {
 	}
 }
 
-// This test bounds a known fault: docs/known-faults.md#clock-of-a-siblings-key-grows
+// This test bounds a known fault: see "Old keys" at Siblings.
 func TestALostReleaseCostsAtMostOneName(t *testing.T) {
 	for _, lost := range []int{maxReservations, 2*maxReservations + 10} {
 		t.Run(fmt.Sprint(lost, " lost releases"), func(t *testing.T) {

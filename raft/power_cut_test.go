@@ -39,7 +39,7 @@ func (g *poweredGroup) cutPower(names ...string) {
 }
 
 // The disk of c is replaced, and no command follows. Then all power fails, and only b and c return.
-// An earlier cut can still stop the group. See docs/known-faults.md#raft-waits-for-a-failed-leader.
+// An earlier cut can still stop the group. See docs/guarantees.md#lost-disks.
 func TestReplacedDiskOfAnIdleGroupCountsAfterAPowerCut(t *testing.T) {
 	sim.Seeds(t, 10, func(t *testing.T, seed uint64) {
 		sim.Run(t, sim.Config{Seed: seed}, func(w *sim.World) {

@@ -56,7 +56,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	p.start("", members...)
 	// Four clients with this pause need half of Timeout for a checkpoint period.
-	// See docs/known-faults.md#short-period-keeps-a-pbft-node-behind.
+	// See pbft.Config.CheckpointBatches.
 	l := startLoad(t, p.dir, 3*time.Minute, 40*time.Millisecond)
 	p.awaitCheckpoints(l)
 	restart := func(name, program string) {

@@ -134,7 +134,7 @@ func (s setting) String() string {
 }
 
 // deadlineSettings have each pair of values. The first is that of a run without -grid.
-// Much shorter timeouts may not recover: docs/known-faults.md#short-timeouts-keep-a-session-closed
+// Much shorter timeouts may not recover: docs/guarantees.md#recovery
 var deadlineSettings = []setting{
 	{arrivals: paced, link: farLink, timeout: time.Second},
 	{arrivals: paced, link: farLink, timeout: 5 * time.Second},
