@@ -19,7 +19,7 @@ step_platforms() {
 step_windows() {
 	can_run_wine || return 0
 	start_wine
-	test_under_wine ./raft/wal ./pubsub ./server ./cmd/parley ./pubsub/internal/store ./internal/{disk,faultdisk,machine,segment}
+	test_under_wine ./raft/wal ./pubsub ./server ./cmd/parley ./pubsub/internal/store ./internal/{disk,machine,segment,testkit/faultdisk}
 	stop_wine
 }
 

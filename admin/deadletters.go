@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/ops/adminapi"
 	"github.com/parley-go/parley/pubsub"
 )
 

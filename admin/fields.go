@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/ops/adminapi"
 )
 
 // routeFields has the fields of the routes that share the type of their request. For the other routes,

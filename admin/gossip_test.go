@@ -9,7 +9,7 @@ import (
 
 	"github.com/parley-go/parley/admin"
 	"github.com/parley-go/parley/gossip"
-	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/ops/adminapi"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/mem"
 )

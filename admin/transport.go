@@ -3,9 +3,9 @@ package admin
 import (
 	"context"
 
-	"github.com/parley-go/parley/internal/adminapi"
-	"github.com/parley-go/parley/internal/diagnose"
 	"github.com/parley-go/parley/internal/machine"
+	"github.com/parley-go/parley/internal/ops/adminapi"
+	"github.com/parley-go/parley/internal/ops/diagnose"
 	"github.com/parley-go/parley/transport/tcp"
 )
 

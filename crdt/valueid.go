@@ -3,7 +3,7 @@ package crdt
 import (
 	"strings"
 
-	"github.com/parley-go/parley/internal/valueid"
+	"github.com/parley-go/parley/crdt/internal/valueid"
 )
 
 // AddValueID is only for package replicate. It adds the ID of a value to the replica name of a new,

@@ -2,9 +2,12 @@ package gossip
 
 import "time"
 
-// introduce is an introduce.Func.
-func (c *Cluster) introduce(name, address string) {
-	c.config.Addresses.addIntroduced(name, address)
+// Introduce pings a node once, unless it is a member, and does not wait for the answer. The cluster
+// uses the address only while it knows no other, and only if Config.Addresses is set.
+func (c *Cluster) Introduce(name, address string) {
+	if c.config.Addresses != nil {
+		c.config.Addresses.addIntroduced(name, address)
+	}
 	c.useCore(func(now time.Duration) { c.core.pingIntroduced(now, name) })
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/gossip"
-	"github.com/parley-go/parley/internal/logtest"
+	"github.com/parley-go/parley/internal/testkit/logtest"
 	"github.com/parley-go/parley/transport/mem"
 )
 

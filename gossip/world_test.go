@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/internal/draw"
-	"github.com/parley-go/parley/internal/event"
+	"github.com/parley-go/parley/internal/testkit/event"
 )
 
 // A world runs cores on a simulated network in virtual time, and checks the invariants

@@ -3,12 +3,12 @@ package pbft
 import (
 	"time"
 
-	"github.com/parley-go/parley/internal/bodysize"
+	"github.com/parley-go/parley/internal/service"
 )
 
 // A bulk body has more than bulkSize bytes. transport/tcp sends it on a second stream, which it may
 // have to dial first, and which the bulk bodies of all services share. Smaller calls overtake them.
-const bulkSize = bodysize.MaxSmall
+const bulkSize = service.MaxSmallBody
 
 // The waits for bulk bodies are made for a link with 10 Mbit/s and a round trip of 300 ms. They count
 // in units of a second. A shorter Config.Timeout implies a faster network, and is then the unit.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/faultdisk"
 	"github.com/parley-go/parley/internal/machine"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/transport/sim"
 )

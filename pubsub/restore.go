@@ -9,10 +9,10 @@ import (
 	"path/filepath"
 	"slices"
 
-	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/rng"
 	"github.com/parley-go/parley/pubsub/internal/store"
+	"github.com/parley-go/parley/transport"
 )
 
 // restoreMarker is a file that is in the directory of a log until its restore is complete and synced.
@@ -194,7 +194,7 @@ type contextReader struct {
 
 func (r contextReader) Read(p []byte) (int, error) {
 	if r.ctx.Err() != nil {
-		return 0, contexterror.Of(r.ctx)
+		return 0, transport.ContextError(r.ctx)
 	}
 	return r.r.Read(p)
 }

@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/faultdisk"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 	"github.com/parley-go/parley/pubsub/internal/group"
 	"github.com/parley-go/parley/pubsub/internal/store"
 )

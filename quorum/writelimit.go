@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sync/semaphore"
 
-	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/transport"
 )
 
 // The most writes, and bytes of their values, that a node has in its Storage at once.
@@ -31,7 +31,7 @@ func (l writeLimit) acquire(ctx context.Context, r Record) error {
 	}
 	if err := l.bytes.Acquire(ctx, weight); err != nil {
 		return fmt.Errorf("quorum: the storage is slow, and at its limit of %d writes or %d MiB in progress: %w",
-			maxStorageWrites, maxStorageWriteBytes>>20, contexterror.Of(ctx))
+			maxStorageWrites, maxStorageWriteBytes>>20, transport.ContextError(ctx))
 	}
 	return nil
 }

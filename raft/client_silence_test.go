@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/openloop"
+	"github.com/parley-go/parley/internal/testkit/openloop"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport"
 )

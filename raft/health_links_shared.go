@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/transport"
 )
 
 // sharedLinkChecks lets the groups of a host share the checks of their links, because links belong to
@@ -52,7 +52,7 @@ func (s *sharedLinkChecks) check(ctx context.Context, request linkRequest) linkC
 	select {
 	case <-shared.done:
 	case <-ctx.Done():
-		return linkCheck{err: contexterror.Of(ctx)}
+		return linkCheck{err: transport.ContextError(ctx)}
 	}
 	if !own && !shared.general {
 		result, _ := request.check(ctx)

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/windowtest"
 	"github.com/parley-go/parley/ratelimit"
+	"github.com/parley-go/parley/ratelimit/internal/windowtest"
 )
 
 func newKeyedWindow[K comparable](t *testing.T, limit ratelimit.Limit, maxKeys int) *ratelimit.KeyedWindow[K] {

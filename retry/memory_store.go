@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/transport"
 )
 
 // A memoryStore is the Store of a single server. When it is full, it evicts the oldest
@@ -112,7 +112,7 @@ func (s *memoryStore) Wait(ctx context.Context, key string, old []byte) error {
 		case <-expired.C: // unless the claim has been renewed
 		case <-ctx.Done():
 			expired.Stop()
-			return contexterror.Of(ctx)
+			return transport.ContextError(ctx)
 		}
 		expired.Stop()
 	}

@@ -8,7 +8,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/transport"
 )
 
 // Run carries out the plan. It calls move for every span, several at a time within
@@ -49,7 +49,7 @@ func (p *Plan) Run(ctx context.Context, move func(ctx context.Context, m Move) e
 	case remaining == 0:
 		return nil
 	case ctx.Err() != nil:
-		return errors.Join(contexterror.Of(ctx), err)
+		return errors.Join(transport.ContextError(ctx), err)
 	case err != nil:
 		return err
 	}

@@ -79,7 +79,7 @@ func (g *newGroupGuard) findSeeds(ctx context.Context) runningSeeds {
 		for alone.Err() == nil {
 			select {
 			case <-ticker.C:
-				g.askSeeds(alone, running, g.introduce)
+				g.askSeeds(alone, running, g.cluster.Introduce)
 			case <-alone.Done():
 			}
 		}
@@ -89,7 +89,7 @@ func (g *newGroupGuard) findSeeds(ctx context.Context) runningSeeds {
 	repeats.Wait()
 
 	if !lookedUp { // the join may have prevented or cut short all later attempts
-		g.askSeeds(ctx, running, g.introduce)
+		g.askSeeds(ctx, running, g.cluster.Introduce)
 	}
 	return running
 }
@@ -129,7 +129,7 @@ func (g *newGroupGuard) awaitMembers(ctx context.Context, missing runningSeeds) 
 			return
 		}
 		for _, name := range slices.Sorted(maps.Keys(missing)) {
-			g.introduce(name, missing[name])
+			g.cluster.Introduce(name, missing[name])
 		}
 	}
 }

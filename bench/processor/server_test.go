@@ -17,7 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/openloop"
+	"github.com/parley-go/parley/internal/testkit/openloop"
 )
 
 // serverVariable tells a process of this test program to be the server. Its value has the settings in JSON.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/parley-go/parley/internal/openloop"
+	"github.com/parley-go/parley/internal/testkit/openloop"
 )
 
 const (

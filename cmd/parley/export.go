@@ -9,7 +9,7 @@ import (
 	"net/url"
 	"os"
 
-	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/ops/adminapi"
 )
 
 func (a *app) exportKeys(ctx context.Context, args []string) error {

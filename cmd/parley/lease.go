@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/ops/adminapi"
 )
 
 func (a *app) getLeases(ctx context.Context, prefix string) (adminapi.Leases, error) {

@@ -6,7 +6,7 @@ import (
 	"flag"
 	"fmt"
 
-	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/ops/adminapi"
 )
 
 // messageKeyFlags select dead letters by key. The name -key belongs to the client certificate.

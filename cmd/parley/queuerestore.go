@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/ops/adminapi"
 	"github.com/parley-go/parley/pubsub"
 )
 

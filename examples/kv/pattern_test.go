@@ -13,7 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/tidwall/redcon"
 
-	"github.com/parley-go/parley/internal/redistest"
+	"github.com/parley-go/parley/internal/testkit/redistest"
 )
 
 var redisPatterns = flag.Int("patterns", 0, "compare this `number` of random patterns with redis-server")

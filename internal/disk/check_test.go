@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/internal/disk"
-	"github.com/parley-go/parley/internal/faultdisk"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 )
 
 // watchFiles tracks the closed files /dir/0, /dir/1 and so on.

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"strings"
 
-	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/transport"
 )
 
 // IsInMemory reports whether a body is missing, or is a reader of memory from http.NewRequest.
@@ -70,6 +70,6 @@ func readAndClose(req *http.Request) ([]byte, error) {
 	case err := <-result:
 		return data, err
 	case <-ctx.Done():
-		return nil, contexterror.Of(ctx)
+		return nil, transport.ContextError(ctx)
 	}
 }

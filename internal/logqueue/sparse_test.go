@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/internal/logqueue"
-	"github.com/parley-go/parley/internal/logtest"
+	"github.com/parley-go/parley/internal/testkit/logtest"
 )
 
 func TestSparseDefaultCountsEachMessageByItself(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
-	"github.com/parley-go/parley/internal/faultdisk"
 	"github.com/parley-go/parley/internal/segment"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }

@@ -3,7 +3,7 @@ package wait
 import (
 	"context"
 
-	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/transport"
 )
 
 // Call lets a caller stop waiting for a function that ignores the end of its context.
@@ -12,7 +12,7 @@ import (
 // soon in another way, for example by a timeout.
 func Call[T any](ctx context.Context, f func() (T, error)) (value T, err error) {
 	if ctx.Err() != nil {
-		return value, contexterror.Of(ctx)
+		return value, transport.ContextError(ctx)
 	}
 	type result struct {
 		value T
@@ -27,6 +27,6 @@ func Call[T any](ctx context.Context, f func() (T, error)) (value T, err error) 
 	case r := <-results:
 		return r.value, r.err
 	case <-ctx.Done():
-		return value, contexterror.Of(ctx)
+		return value, transport.ContextError(ctx)
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/transport"
 )
 
 // Sleep waits for d. If ctx ends first, Sleep returns its error.
@@ -16,7 +16,7 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	case <-timer.C:
 		return nil
 	case <-ctx.Done():
-		return contexterror.Of(ctx)
+		return transport.ContextError(ctx)
 	}
 }
 

@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
-	"github.com/parley-go/parley/internal/lendtest"
+	"github.com/parley-go/parley/internal/testkit/lendtest"
 	"github.com/parley-go/parley/lb/grpclb"
 	"github.com/parley-go/parley/ratelimit"
 )

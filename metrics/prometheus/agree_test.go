@@ -17,8 +17,8 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/admin"
-	"github.com/parley-go/parley/internal/adminapi"
-	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/ops/adminapi"
+	"github.com/parley-go/parley/internal/ops/diagnose"
 	metrics "github.com/parley-go/parley/metrics/prometheus"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"

@@ -2,7 +2,7 @@ package metrics
 
 import (
 	"github.com/parley-go/parley/cache"
-	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/ops/diagnose"
 )
 
 func writeCache(m sink, s cache.Stats) {

@@ -1,7 +1,7 @@
 package metrics
 
 import (
-	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/ops/diagnose"
 	"github.com/parley-go/parley/pbft"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/ops/diagnose"
 )
 
 // askTimeout is how long a scrape waits for the members of a Raft group, or for a check. With it, a group

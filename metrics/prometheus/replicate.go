@@ -2,7 +2,7 @@ package metrics
 
 import (
 	"github.com/parley-go/parley/crdt/replicate"
-	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/ops/diagnose"
 )
 
 type replicatedStore interface {

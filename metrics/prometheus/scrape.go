@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/ops/diagnose"
 )
 
 // sourceTimeout is how long a scrape waits for a source. It is above askTimeout, and half of the time that

@@ -15,7 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/admin"
-	"github.com/parley-go/parley/internal/agetest"
+	"github.com/parley-go/parley/internal/testkit/agetest"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/pubsub/jetstream"
 	"github.com/parley-go/parley/retry"

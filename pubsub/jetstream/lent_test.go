@@ -9,7 +9,7 @@ import (
 	"github.com/nats-io/nats-server/v2/server"
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/lendtest"
+	"github.com/parley-go/parley/internal/testkit/lendtest"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/pubsub/jetstream"
 )

@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl"
 
-	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/transport"
 )
 
 // Kafka holds a fetch of quiet partitions for kgo.FetchMaxWait, and a resumed partition waits for
@@ -56,7 +56,7 @@ func (m *member) checkFetchWait() error {
 	defer cancel()
 	isAllowed := m.clusterAllowsShortWait(ctx)
 	if m.stopping.Err() != nil {
-		return contexterror.Of(m.stopping)
+		return transport.ContextError(m.stopping)
 	}
 	if isAllowed {
 		return nil

@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/lendtest"
+	"github.com/parley-go/parley/internal/testkit/lendtest"
 	"github.com/parley-go/parley/quorum"
 )
 

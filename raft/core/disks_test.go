@@ -6,7 +6,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 )
 
 // The first leader of a group needs the votes of 3 of 3, or 4 of 5 voters.
@@ -232,12 +232,12 @@ func FuzzRegistry(f *testing.F) {
 	f.Add(seed)
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var r Registry
-		if r.read(&codec.Reader{Rest: data}) != nil {
+		if r.read(&decode.Reader{Rest: data}) != nil {
 			return
 		}
 		var same Registry
 		again, _ := r.AppendBinary(nil)
-		require.NoError(t, same.read(&codec.Reader{Rest: again}))
+		require.NoError(t, same.read(&decode.Reader{Rest: again}))
 		require.Equal(t, r, same)
 	})
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"github.com/parley-go/parley/internal/codec"
-	raftcodec "github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 	"github.com/parley-go/parley/transport"
 )
 
@@ -136,7 +136,7 @@ var errMalformedMembership = errors.New("raft: malformed membership")
 // UnmarshalBinary decodes what AppendBinary has encoded. It allocates at most a small
 // multiple of len(data), whatever data contains.
 func (m *Membership) UnmarshalBinary(data []byte) error {
-	data, err := raftcodec.CutVersion("the membership", data, membershipFormat)
+	data, err := decode.CutVersion("the membership", data, membershipFormat)
 	if err != nil {
 		return err
 	}

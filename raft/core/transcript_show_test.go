@@ -7,7 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 )
 
 // expect checks what the dissertation demands. Unlike the trace, -update does not change
@@ -120,7 +120,7 @@ func showEntries(entries []Entry) string {
 // disks are registered. A star marks a disk that has replaced the first one.
 func showDisks(e *Entry) string {
 	var r Registry
-	data := codec.Reader{Rest: e.Data}
+	data := decode.Reader{Rest: e.Data}
 	if err := r.read(&data); err != nil {
 		return err.Error()
 	}

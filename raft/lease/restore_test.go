@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/logtest"
+	"github.com/parley-go/parley/internal/testkit/logtest"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )

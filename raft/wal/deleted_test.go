@@ -11,8 +11,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/faultdisk"
 	"github.com/parley-go/parley/internal/machine"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/wal"
 	"github.com/parley-go/parley/transport/sim"

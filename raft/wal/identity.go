@@ -9,7 +9,7 @@ import (
 
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/raft"
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 )
 
 // The identity has a file of its own, which is written once. Numbers are little-endian:
@@ -85,10 +85,10 @@ func decodeIdentity(path string, b []byte) (id raft.Identity, err error) {
 	if n < len(identityMagic)+4 || string(b[:len(identityMagic)]) != identityMagic || crc32.Checksum(b[:n], castagnoli) != binary.LittleEndian.Uint32(b[n:]) {
 		return id, &CorruptError{path, 0, "the checksum of the identity is wrong"}
 	}
-	if err := codec.CheckVersion(path, binary.LittleEndian.Uint32(b[len(identityMagic):]), identityVersion); err != nil {
+	if err := decode.CheckVersion(path, binary.LittleEndian.Uint32(b[len(identityMagic):]), identityVersion); err != nil {
 		return id, err
 	}
-	r := codec.Reader{Rest: b[len(identityMagic)+4 : n]}
+	r := decode.Reader{Rest: b[len(identityMagic)+4 : n]}
 	id.Disk = r.Uint64()
 	id.Group, id.Node = string(r.Bytes(math.MaxInt32)), string(r.Bytes(math.MaxInt32))
 	if r.Err != nil || len(r.Rest) > 0 {

@@ -14,9 +14,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/internal/disk"
-	"github.com/parley-go/parley/internal/faultdisk"
 	"github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/internal/segment"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 	"github.com/parley-go/parley/raft"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/raft"
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 )
 
 // A record contains one batch. Package segment defines the format of a record, except for
@@ -65,7 +65,7 @@ func appendBatch(b []byte, batch *raft.Batch, next uint64) ([]byte, error) {
 }
 
 // readHardState decodes a hard state in the given version of the format.
-func readHardState(r *codec.Reader, version byte) raft.HardState {
+func readHardState(r *decode.Reader, version byte) raft.HardState {
 	h := raft.HardState{Term: r.Uvarint(), Commit: r.Uvarint()}
 	if version != version1 {
 		h.VoteDisk = r.Uvarint()
@@ -76,7 +76,7 @@ func readHardState(r *codec.Reader, version byte) raft.HardState {
 
 // decodeBatch decodes the payload for a batch. The data of the entries refers to it.
 func decodeBatch(payload []byte, version byte) (b raft.Batch, ok bool) {
-	r := codec.Reader{Rest: payload}
+	r := decode.Reader{Rest: payload}
 	b.Hard = readHardState(&r, version)
 	b.ResetTo = r.Uvarint()
 	count := r.Uvarint()

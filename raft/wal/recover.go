@@ -13,7 +13,7 @@ import (
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/raft"
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 )
 
 // A recovery is what Open and Verify find in a directory. It only reads.
@@ -210,7 +210,7 @@ func (r *recovery) readLog() error {
 		}
 		records := segment.NewScanner(data, header, crc)
 		if r.version = r.segmentVersion(i, header, *records); r.version != version1 {
-			if err := codec.CheckVersion(filepath.Join(r.dir, name), uint32(r.version), recordVersion); err != nil {
+			if err := decode.CheckVersion(filepath.Join(r.dir, name), uint32(r.version), recordVersion); err != nil {
 				return err
 			}
 		}

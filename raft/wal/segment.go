@@ -6,7 +6,7 @@ import (
 
 	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/raft"
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 )
 
 // segmentKind is the beginning of each file of the log; see segment.Header. The header
@@ -47,7 +47,7 @@ func encodeHeaderState(nextIndex uint64, hard raft.HardState) []byte {
 
 // decodeHeaderState decodes the state in the header of a segment of the given version.
 func decodeHeaderState(h segment.Header, version byte) (nextIndex uint64, hard raft.HardState, ok bool) {
-	r := codec.Reader{Rest: h.Info}
+	r := decode.Reader{Rest: h.Info}
 	if version != version1 && r.Byte() != version {
 		return 0, hard, false
 	}

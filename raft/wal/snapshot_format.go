@@ -8,7 +8,7 @@ import (
 
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/raft"
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 )
 
 // A snapshot has a header, the contents in blocks, and a footer. Numbers are
@@ -58,7 +58,7 @@ func decodeInfo(b []byte, version uint32) (info raft.SnapshotInfo, err error) {
 	if version == version1 {
 		return decodeInfoVersion1(b)
 	}
-	if err := codec.CheckVersion("the snapshot", version, snapshotVersion); err != nil {
+	if err := decode.CheckVersion("the snapshot", version, snapshotVersion); err != nil {
 		return info, err
 	}
 	err = info.UnmarshalBinary(b)

@@ -5,7 +5,7 @@ import (
 
 	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/raft"
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 )
 
 // version1 is the format of release 1. Its hard state has no disk of the vote, its snapshots
@@ -58,7 +58,7 @@ func (r *recovery) segmentVersion(i int, h segment.Header, records segment.Scann
 // decodeInfoVersion1 decodes the description of a snapshot: index, term, and the lists of
 // voters, learners and outgoing voters. Lists and names follow their length as a uvarint.
 func decodeInfoVersion1(b []byte) (raft.SnapshotInfo, error) {
-	r := codec.Reader{Rest: b}
+	r := decode.Reader{Rest: b}
 	info := raft.SnapshotInfo{Index: r.Uvarint(), Term: r.Uvarint()}
 	for _, names := range []*[]string{&info.Membership.Voters, &info.Membership.Learners, &info.Membership.Outgoing} {
 		for n := r.Uvarint(); n > 0 && r.Err == nil; n-- {

@@ -12,7 +12,7 @@ import (
 	goredis "github.com/redis/go-redis/v9"
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/logtest"
+	"github.com/parley-go/parley/internal/testkit/logtest"
 	"github.com/parley-go/parley/ratelimit/redis"
 )
 

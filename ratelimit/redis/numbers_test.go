@@ -9,7 +9,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/extremes"
+	"github.com/parley-go/parley/internal/testkit/extremes"
 	"github.com/parley-go/parley/ratelimit"
 	"github.com/parley-go/parley/ratelimit/redis"
 )

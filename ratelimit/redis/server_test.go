@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/goleak"
 
-	"github.com/parley-go/parley/internal/redistest"
+	"github.com/parley-go/parley/internal/testkit/redistest"
 )
 
 // address is the address of the redis-server that TestMain starts.

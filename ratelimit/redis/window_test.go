@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/windowtest"
 	"github.com/parley-go/parley/ratelimit"
+	"github.com/parley-go/parley/ratelimit/internal/windowtest"
 	"github.com/parley-go/parley/ratelimit/redis"
 )
 

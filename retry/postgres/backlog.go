@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/parley-go/parley/internal/contexterror"
+	"github.com/parley-go/parley/transport"
 )
 
 // backlogPerConn is how many calls for each connection may run or wait before new claims are held back.
@@ -60,7 +60,7 @@ func (b *backlog) addWhenShort(ctx context.Context) error {
 		return nil
 	default:
 		b.held.Remove(place)
-		return fmt.Errorf("retry/postgres: %d earlier calls are still waiting for the database: %w", b.calls, contexterror.Of(ctx))
+		return fmt.Errorf("retry/postgres: %d earlier calls are still waiting for the database: %w", b.calls, transport.ContextError(ctx))
 	}
 }
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/parley-go/parley/internal/diagnose"
+	"github.com/parley-go/parley/internal/ops/diagnose"
 )
 
 // This file has the incidents in which nodes with different histories meet.

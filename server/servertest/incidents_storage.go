@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/parley-go/parley/internal/diagnose"
-	"github.com/parley-go/parley/internal/faultdisk"
+	"github.com/parley-go/parley/internal/ops/diagnose"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/wal"
 )

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"github.com/parley-go/parley/internal/statecheck"
+	"github.com/parley-go/parley/internal/testkit/statecheck"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/sim"
 )

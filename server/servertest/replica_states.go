@@ -7,7 +7,7 @@ import (
 	"math/bits"
 	"time"
 
-	"github.com/parley-go/parley/internal/statecheck"
+	"github.com/parley-go/parley/internal/testkit/statecheck"
 	"github.com/parley-go/parley/raft"
 )
 

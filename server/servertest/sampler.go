@@ -8,7 +8,7 @@ import (
 	"runtime/debug"
 	"time"
 
-	"github.com/parley-go/parley/internal/statecheck"
+	"github.com/parley-go/parley/internal/testkit/statecheck"
 	"github.com/parley-go/parley/raft"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.opentelemetry.io/otel"
 
-	"github.com/parley-go/parley/internal/lendtest"
+	"github.com/parley-go/parley/internal/testkit/lendtest"
 	"github.com/parley-go/parley/pubsub"
 )
 

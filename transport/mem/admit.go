@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/callerror"
-	"github.com/parley-go/parley/internal/contexterror"
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/transport"
 )
@@ -32,7 +31,7 @@ func (l *link) admit(ctx context.Context, c *call) error {
 		case l.turn <- struct{}{}:
 			defer func() { <-l.turn }()
 		case <-ctx.Done():
-			return contexterror.Of(ctx)
+			return transport.ContextError(ctx)
 		}
 	}
 	for {
@@ -47,7 +46,7 @@ func (l *link) admit(ctx context.Context, c *call) error {
 		case <-l.wake:
 		case <-time.After(retryAfter):
 		case <-ctx.Done():
-			return contexterror.Of(ctx)
+			return transport.ContextError(ctx)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/draw"
-	"github.com/parley-go/parley/internal/faultdisk"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 	"github.com/parley-go/parley/internal/wait"
 )
 

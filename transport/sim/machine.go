@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/internal/draw"
-	"github.com/parley-go/parley/internal/faultdisk"
 	"github.com/parley-go/parley/internal/machine"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 	"github.com/parley-go/parley/internal/wait"
 )
 

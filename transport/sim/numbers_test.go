@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/parley-go/parley/internal/extremes"
+	"github.com/parley-go/parley/internal/testkit/extremes"
 )
 
 func TestEveryAcceptedNumberWorks(t *testing.T) {

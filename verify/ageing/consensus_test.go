@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/parley-go/parley/admin"
-	"github.com/parley-go/parley/internal/agetest"
+	"github.com/parley-go/parley/internal/testkit/agetest"
 	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/lease"

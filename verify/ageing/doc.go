@@ -15,6 +15,6 @@
 // The comparison ignores 96 KiB and 5% of the heap, so only a high age finds a leak of a few bytes.
 //
 // The adapters for Pebble, JetStream, Kafka and Redis have a TestAgeing in their own modules, which
-// runs only with that flag. All use internal/agetest. To age a release, copy that package, the tests
+// runs only with that flag. All use internal/testkit/agetest. To age a release, copy that package, the tests
 // and docs/performance.md into its tree.
 package ageing

@@ -8,7 +8,7 @@ import (
 
 	"github.com/parley-go/parley/admin"
 	"github.com/parley-go/parley/gossip"
-	"github.com/parley-go/parley/internal/agetest"
+	"github.com/parley-go/parley/internal/testkit/agetest"
 	"github.com/parley-go/parley/transport"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/parley-go/parley/crdt"
-	"github.com/parley-go/parley/internal/agetest"
+	"github.com/parley-go/parley/internal/testkit/agetest"
 	"github.com/parley-go/parley/vclock"
 )
 

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	filesystem "github.com/parley-go/parley/internal/disk"
-	"github.com/parley-go/parley/internal/faultdisk"
 	hardware "github.com/parley-go/parley/internal/machine"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/retry"
@@ -82,7 +81,7 @@ func TestPubsubDisk(t *testing.T) {
 // machineWithDisk returns a machine whose disk has a size, and reports what is free. The nodes of the
 // simulator have no such setting.
 func machineWithDisk(seed uint64, capacity int64) hardware.Machine {
-	d := faultdisk.New(seed)
+	d := newFaultDisk(seed)
 	d.SetCapacity(capacity)
 	space := func(string) (filesystem.Space, error) {
 		return filesystem.Space{Free: capacity - d.Used(), Total: capacity}, nil

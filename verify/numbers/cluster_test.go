@@ -18,7 +18,7 @@ import (
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
 	"github.com/parley-go/parley/gossip"
-	"github.com/parley-go/parley/internal/extremes"
+	"github.com/parley-go/parley/internal/testkit/extremes"
 	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/transport/mem"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/extremes"
+	"github.com/parley-go/parley/internal/testkit/extremes"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/core"
 	"github.com/parley-go/parley/raft/lease"

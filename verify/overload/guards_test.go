@@ -11,7 +11,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/parley-go/parley/breaker"
-	"github.com/parley-go/parley/internal/openloop"
+	"github.com/parley-go/parley/internal/testkit/openloop"
 	"github.com/parley-go/parley/lb/grpclb"
 	"github.com/parley-go/parley/ratelimit"
 	"github.com/parley-go/parley/retry"

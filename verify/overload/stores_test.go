@@ -16,7 +16,7 @@ import (
 	"github.com/parley-go/parley/breaker"
 	"github.com/parley-go/parley/crdt"
 	"github.com/parley-go/parley/crdt/replicate"
-	"github.com/parley-go/parley/internal/openloop"
+	"github.com/parley-go/parley/internal/testkit/openloop"
 	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/raft"

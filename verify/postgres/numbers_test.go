@@ -10,7 +10,7 @@ import (
 	"github.com/lib/pq"
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/extremes"
+	"github.com/parley-go/parley/internal/testkit/extremes"
 	"github.com/parley-go/parley/retry/postgres"
 	"github.com/parley-go/parley/verify/internal/pgtest"
 )

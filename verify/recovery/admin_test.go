@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/parley-go/parley/admin"
-	"github.com/parley-go/parley/internal/adminapi"
+	"github.com/parley-go/parley/internal/ops/adminapi"
 )
 
 // adminLeases lists the leases through the handler of the status page.

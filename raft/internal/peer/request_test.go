@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/raft/core"
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 )
 
 var everyRequest = []Request{
@@ -35,9 +35,9 @@ func TestInvalidRequests(t *testing.T) {
 		"cut":               {propose[:len(propose)-2], ErrMalformed},
 		"long group":        {(&Request{Op: OpRead, Group: make([]byte, MaxGroup+1)}).Append(nil), ErrMalformed},
 		"read with data":    {(&Request{Op: OpRead, Data: []byte{1}}).Append(nil), ErrMalformed},
-		"later version":     {[]byte{Version + 1}, codec.ErrVersion},
-		"later request":     {(&Request{Op: lastOp + 1}).Append(nil), codec.ErrVersion},
-		"entry of a leader": {(&Request{Op: OpPropose, Kind: core.EntryMembership}).Append(nil), codec.ErrVersion},
+		"later version":     {[]byte{Version + 1}, decode.ErrVersion},
+		"later request":     {(&Request{Op: lastOp + 1}).Append(nil), decode.ErrVersion},
+		"entry of a leader": {(&Request{Op: OpPropose, Kind: core.EntryMembership}).Append(nil), decode.ErrVersion},
 	} {
 		require.ErrorIs(t, new(Request).Decode(test.body), test.want, name)
 	}

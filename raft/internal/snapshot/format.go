@@ -14,7 +14,7 @@ import (
 	"hash/crc32"
 	"io"
 
-	"github.com/parley-go/parley/raft/internal/codec"
+	"github.com/parley-go/parley/raft/internal/decode"
 	"github.com/parley-go/parley/raft/internal/sessions"
 )
 
@@ -42,7 +42,7 @@ func ReadSessions(content io.Reader, size int64, table *sessions.Table) error {
 	if _, err := io.ReadFull(content, header[:]); err != nil {
 		return err
 	}
-	if err := codec.CheckVersion("the snapshot", uint32(header[0]), snapshotVersion); err != nil {
+	if err := decode.CheckVersion("the snapshot", uint32(header[0]), snapshotVersion); err != nil {
 		return err
 	}
 	length := binary.LittleEndian.Uint64(header[1:])

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/parley-go/parley/internal/agetest"
+	"github.com/parley-go/parley/internal/testkit/agetest"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/pubsub/kafka"
 )
