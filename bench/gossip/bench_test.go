@@ -1,8 +1,8 @@
 // This section compares package gossip with hashicorp/memberlist. Both run unchanged, with their default
-// timers (for memberlist, those of a LAN), in the virtual time of transport/sim. So the figures compare
-// protocols and timers, not processor time, and do not depend on the machine. Each run has another seed.
-// Parley runs on transport/tcp over simulated sockets, so its figures include handshakes, pings and the
-// pauses between dials. Neither library encrypts, unless a row says so.
+// timers (for memberlist, those of a LAN), in the virtual time of transport/sim. So the figures do not depend
+// on the machine. Each run has another seed. Parley runs on transport/tcp over simulated sockets, so its
+// figures include handshakes, pings and the pauses between dials. Neither library encrypts, unless a row says
+// so.
 //
 // The seconds are those until every node lists the right members. A value of 120 means that the nodes
 // had not got there when the experiment ended.

@@ -48,10 +48,8 @@ const (
 
 var realBrokers = flag.String("brokers", "", "the `addresses` of a disposable Kafka in place of kfake, separated by commas; it keeps the topics")
 
-// Each handler sleeps for 1 ms, as if it called a database. The topic has 16,000 records. The lead
-// comes from 64 handlers against 8 goroutines, and workers is not measured here. Slower commits lower
-// the lead. On three brokers of Apache Kafka 4.1.2, the step kafka-bench of .ci/run measures
-// 34,590 against 6,327 records a second, a lead of 5.5.
+// Each handler sleeps for 1 ms, as if it called a database. The topic has 16,000 records. Slower commits
+// lower the lead. The step kafka-bench of .ci/run measures it on three brokers of Apache Kafka.
 func BenchmarkSlowHandlers(b *testing.B) {
 	c := startCluster(b, 16_000)
 	run := func(name string, consume consumer) {

@@ -47,8 +47,7 @@ const (
 func TestMain(m *testing.M) { servers.Main(m) }
 
 // BenchmarkPut lets 64 clients write to Parley and to etcd for 25 s, so that a run includes snapshots.
-// kv takes one every 100,000 entries, and puts several writes into an entry, so its run goes on if it has
-// taken none by then. The short runs of one client include no snapshot.
+// The run of kv goes on if it has taken none by then. The short runs of one client include no snapshot.
 func BenchmarkPut(b *testing.B) {
 	benchmark(b, 0, put, []implementation{
 		{name: "parley", start: startParley, runMany: runPastSnapshot},

@@ -150,7 +150,7 @@ func BenchmarkWeighted(b *testing.B) {
 	})
 }
 
-// BenchmarkConsistentHash picks by one of 1,024 keys. It has no peer, and neither has Maglev.
+// BenchmarkConsistentHash picks by one of 1,024 keys.
 func BenchmarkConsistentHash(b *testing.B) {
 	run(b, []impl{{"parley", func(b *testing.B, n int) func() { return parleyWithKeys(b, lb.ConsistentHash{}, n) }}})
 }

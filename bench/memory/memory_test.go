@@ -49,16 +49,14 @@ type implementation struct {
 	send  func(c servers.Connection, command string) error
 }
 
-// BenchmarkPeak sends 315 MiB of commands, but at most 115,000. That aims at the time before a snapshot,
-// when the log of Parley is longest. There are 64 clients, or 16 for commands of 1 MiB. Then the servers are killed
-// and started again. Each value is that of the server that has needed most.
+// BenchmarkPeak sends 315 MiB of commands, but at most 115,000. It has 64 clients, or 16 for commands of
+// 1 MiB. Then the servers are killed and started again. Each value is that of the server that has needed
+// most.
 //
-// The column parley-small has the setting of docs/sizing.md for a small state: a KeepEntries of 100.
-// The lead compares the column parley, not parley-small.
+// The column parley-small has a KeepEntries of 100.
 //
 // For the peers, this table measures a start: a run ends before the first snapshot of hashicorp, and with
-// commands of 256 KiB or more before that of etcd. In one run with ten times as many commands of 1 MiB,
-// Parley needed 232 MiB and hashicorp 649.
+// commands of 256 KiB or more before that of etcd. In a longer run, hashicorp can need far more.
 func BenchmarkPeak(b *testing.B) {
 	b.Setenv("GOMEMLIMIT", "200MiB")
 	impls := []implementation{

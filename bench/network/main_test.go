@@ -12,7 +12,7 @@
 // The stores have three processes that sync their writes. There, "parley" is examples/kv with -mode cp,
 // and "parley-ap" is its default mode, which has no leader, so that its first node takes that place. Each
 // client runs on the node of its server. A command fails after 2 s, which is the default of kv. Each server
-// gets one write before a measurement. With -mode cp it takes twice as long, because it opens the sessions.
+// gets one write before a measurement.
 //
 // The cells of a table mostly wait, so they usually run at the same time, each on nodes of its own. They share
 // the processors, which shows in the times at 2 ms. The output of the program says how many packets

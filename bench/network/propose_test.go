@@ -29,9 +29,8 @@ var proposers = []struct {
 
 // BenchmarkServerPropose has callers on one node, each of which writes a new key with a value of 100 bytes,
 // and waits for the answer before it writes the next. Here "parley" is a server.Server that makes one call of
-// Server.Propose for each write, with the default settings. A command takes at least one round trip on the
-// leader and two on a follower, so no system can complete more than one command for each caller in that time.
-// Parley has at most 1,024 commands of a node in flight. The row with 4,096 callers shows what that ceiling costs.
+// Server.Propose for each write, with the default settings. Parley has at most 1,024 commands of a node in
+// flight. The row with 4,096 callers shows what that ceiling costs.
 //
 // Both systems get their calls in the same way: from the client of etcd, as the method Put over one connection
 // of gRPC. They differ behind that call. Parley applies each command exactly once, and also runs gossip and a

@@ -92,8 +92,7 @@ func (m *machine) apply(command []byte) uint64 {
 // snapshots are switched off for all.
 //
 // The column parley uses Node.Propose. In parley-session, all callers share one Session, as those of
-// Server.Propose do by default. A session applies each command exactly once, and has at most 64 commands in
-// flight, so further callers wait. That column does not count for the lead.
+// Server.Propose do. A session applies each command exactly once, and limits the commands in flight.
 func BenchmarkPropose(b *testing.B) {
 	for _, size := range []int{16, 1 << 10} {
 		for _, callers := range []int{1, 64, 1024} {

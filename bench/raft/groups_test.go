@@ -52,7 +52,7 @@ type groupStarter func(b *testing.B, dir string, count int) groups
 //
 // This table measures a start: with 10 or 100 groups, a run ends before the first snapshot. The memory is
 // the live heap and the stacks of one host while the logs are still empty. It leaves out what Pebble
-// allocates outside of the heap. The table AgedGroups has the memory and the rate of groups in use.
+// allocates outside of the heap.
 func BenchmarkGroups(b *testing.B) {
 	counts := []int{1, 10, 100}
 	runTime := groupRunTime

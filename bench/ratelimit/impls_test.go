@@ -1,5 +1,4 @@
-// Package ratelimit_test compares rate limiters: parley, x/time/rate, go.uber.org/ratelimit,
-// failsafe-go, throttled, sethvargo/go-limiter, go-chi/httprate and redis_rate. It needs redis-server.
+// Package ratelimit_test compares rate limiters. It needs redis-server.
 //
 // Each limiter is called in its fastest way. The limiter of failsafe-go runs without an executor,
 // and throttled and go-limiter use their stores in memory. go.uber.org/ratelimit has only a call

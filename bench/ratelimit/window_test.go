@@ -119,7 +119,7 @@ func BenchmarkWindowMiddleware(b *testing.B) {
 	}
 }
 
-// BenchmarkKeyedWindow calls Allow for known keys. httprate has no such call.
+// BenchmarkKeyedWindow calls Allow for known keys.
 func BenchmarkKeyedWindow(b *testing.B) {
 	for _, count := range keyCounts() {
 		keys, window := userKeys(count), newKeyedWindow(b)

@@ -1,5 +1,4 @@
-// Package retry_test compares the retries and hedges of parley with cenkalti/backoff,
-// avast/retry-go, sethvargo/go-retry and failsafe-go.
+// Package retry_test compares the retries and hedges of parley with those of four libraries.
 //
 // All implementations allow three attempts without delay. Each call gets a context, as in a server
 // whose requests have deadlines. What can be created once is created before the measurement:
@@ -138,8 +137,7 @@ func failsTwice() function {
 	return function{f, func(context.Context) (int, error) { return f() }}
 }
 
-// BenchmarkSucceeds measures a call that succeeds at once. Without retries, it takes about
-// 1 ns.
+// BenchmarkSucceeds measures a call that succeeds at once.
 func BenchmarkSucceeds(b *testing.B) { compare(b, impls, succeeds) }
 
 // BenchmarkFailsTwice measures three attempts without a wait.

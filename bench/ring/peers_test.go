@@ -1,7 +1,4 @@
-// Package ring_test compares package ring with other implementations of consistent
-// hashing: buraksezer/consistent, stathat.com/c/consistent, serialx/hashring,
-// golang/groupcache and lafikl/consistent. It also compares Jump and Rendezvous
-// with go-jump and go-rendezvous.
+// Package ring_test compares package ring with other implementations of consistent hashing.
 //
 // Every implementation has its default configuration or the one that its README
 // recommends. buraksezer, go-jump and go-rendezvous have no default hash function,

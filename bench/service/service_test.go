@@ -24,7 +24,7 @@ const (
 // BenchmarkOverload sends writes to all nodes over HTTP/1.1, at random times and with a timeout of 5 s.
 // The load is a multiple of the capacity for 35 s, of which the last 20 s count. Then it is half of the
 // capacity for 10 s, and %-failed-afterwards counts the last 5 s of these. The p99 is that of the successes.
-// Without the guard, only the window of server.Propose limits the backlog, to 64 commands from each node.
+// Without the guard, only the window of Server.Propose limits the backlog.
 func BenchmarkOverload(b *testing.B) {
 	guarded := build(b, slowApply)
 	unguarded := build(b, slowApply, noGuard)
