@@ -110,11 +110,7 @@ func updatePages(path string, folders []string, p plan) error {
 			continue
 		}
 		name := strings.ReplaceAll(filepath.Clean(folder), string(filepath.Separator), "-")
-		if old, ok := sections[name]; ok && p.bench != "." {
-			sections[name] = section.replaceTablesOf(old)
-		} else {
-			sections[name] = section.withRequestedTablesOf(old)
-		}
+		sections[name] = section.update(sections[name], p.bench == ".")
 		if err := writePages(path, sections); err != nil {
 			return err
 		}

@@ -108,7 +108,8 @@ func overviewOf(sections map[string]string) string {
 }
 
 func tableNames(section string) (names []string) {
-	for _, table := range strings.Split(section, tableHead)[1:] {
+	generated, _ := splitAppendix(section)
+	for _, table := range strings.Split(generated, tableHead)[1:] {
 		name, _, _ := strings.Cut(table, "\n")
 		names = append(names, name)
 	}

@@ -16,6 +16,7 @@ type section struct {
 const (
 	tableHead     = "\n## "
 	separateFacts = "\nThis table was measured separately: "
+	appendixMark  = "\n<!-- The rest of this page is written by hand, and the program keeps it. -->\n"
 )
 
 // tablesOnRequest are skipped unless a variable of the environment asks for them.
@@ -27,6 +28,21 @@ func (s section) String() string {
 		text += "\nVersions: " + strings.Join(s.modules, ", ") + ".\n"
 	}
 	return text + s.tables
+}
+
+// splitAppendix separates what the program writes on a page from the rest, which begins with appendixMark.
+func splitAppendix(page string) (generated, appendix string) {
+	generated, _, _ = strings.Cut(page, appendixMark)
+	return generated, page[len(generated):]
+}
+
+// update returns the text of a page with the section. Unless the section is whole, the other tables stay.
+func (s section) update(page string, whole bool) string {
+	earlier, appendix := splitAppendix(page)
+	if whole || earlier == "" {
+		return s.withRequestedTablesOf(earlier) + appendix
+	}
+	return s.replaceTablesOf(earlier) + appendix
 }
 
 // withRequestedTablesOf returns the section, followed by those tablesOnRequest that only an earlier one

@@ -26,3 +26,21 @@ func TestAWholeSectionKeepsOnlyTheTablesOnRequest(t *testing.T) {
 	s.tables += "\n## Aged\n\n| 4 |\n"
 	require.Equal(t, s.String(), s.withRequestedTablesOf(earlier))
 }
+
+func TestANewRunKeepsTheAppendix(t *testing.T) {
+	const appendix = appendixMark + "\n## By hand\n\n| 1 |\n"
+	const page = "Old method.\n\n## Put\n\n| 2 |\n" + appendix
+	s := section{method: "Method.\n", facts: "New facts.", tables: "\n## Put\n\n| 3 |\n\n## Get\n\n| 4 |\n"}
+	t.Run("whole section", func(t *testing.T) {
+		require.Equal(t, s.String()+appendix, s.update(page, true))
+	})
+	t.Run("some tables", func(t *testing.T) {
+		const facts = separateFacts + "New facts.\n"
+		updated := s.update(page, false)
+		require.Equal(t, "Old method.\n\n## Put\n\n| 3 |\n"+facts+"\n## Get\n\n| 4 |\n"+facts+appendix, updated)
+		require.Equal(t, []string{"Put", "Get"}, tableNames(updated))
+	})
+	t.Run("some tables of a new page", func(t *testing.T) {
+		require.Equal(t, s.String(), s.update("", false))
+	})
+}
