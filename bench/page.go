@@ -40,7 +40,7 @@ const legend = `## How to read the tables
 - A lead above 100 is left out, because the libraries then do different work.
 `
 
-const otherComparisons = `Four more comparisons are measured separately: [pbft with CometBFT](pbft/README.md), [crdt/replicate with dskit](replicate/README.md), [gossip under faults](gossip/README.md), and the [hit rates of cache with a real TTL](cache/README.md).
+const otherComparisons = `[pbft and CometBFT](pbft/README.md) have a page of their own. Other programs measure [crdt/replicate and dskit](results/crdt.md#replication), [gossip under faults](results/gossip.md#under-faults) and the [hit rates of cache with a TTL](results/cache.md#hit-rates-with-a-ttl).
 `
 
 // resultsFolder is beside the overview, and has a page for each section.

@@ -108,7 +108,7 @@ func replay(t *testing.T, trace ttlTrace, start func(*testing.T, ttlTrace, loadF
 	return 100 * hits / float64(reads), 100 * loads / float64(reads)
 }
 
-// TestHitRatesWithTTL logs the rows of the table in README.md.
+// TestHitRatesWithTTL logs the rows of the last table in results/cache.md.
 func TestHitRatesWithTTL(t *testing.T) {
 	for _, trace := range ttlTraces() {
 		hits, loads := replay(t, trace, startParleyWithTTL)

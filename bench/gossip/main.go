@@ -54,7 +54,7 @@ func matchAll(_, _ string) (bool, error) { return true, nil }
 
 // printLifeguard prints the false failures of each configuration. The figures of the paper
 // are those of table IV in Dadgar, Phillips and Currey, "Lifeguard: Local Health Awareness
-// for More Accurate Failure Detection", arXiv:1707.00788. README.md names the copy.
+// for More Accurate Failure Detection", arXiv:1707.00788. results/gossip.md names the copy.
 func printLifeguard(t *testing.T, w io.Writer, seed uint64, size int) {
 	settings := anomalies(size)
 	fmt.Fprintf(w, "Reports that a healthy node has failed: %d nodes, %d settings, seed %d.\n\n", size, len(settings), seed)

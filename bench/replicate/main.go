@@ -1,6 +1,7 @@
 //go:build linux
 
-// Command replicate compares crdt/replicate with kv/memberlist of dskit. README.md has the method.
+// Command replicate compares crdt/replicate with kv/memberlist of dskit. results/crdt.md has the method.
+// It is a module of its own, because dskit needs a fork of memberlist.
 package main
 
 import (
