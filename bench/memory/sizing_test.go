@@ -18,7 +18,7 @@ import (
 	"github.com/parley-go/parley/transport/mem"
 )
 
-// The tests of this file log the figures of the section Memory in docs/sizing.md:
+// The tests of this file log the figures under Sizing in results/memory.md:
 //
 //	go -C bench test ./memory -v -run Sizing
 
@@ -108,7 +108,7 @@ func TestSizingOfAnAddedGroup(t *testing.T) {
 // takes 5 s and counts as 1 GiB, but writes nothing. The share of absences that need a snapshot is the share
 // of the time in which the log holds less than the last 10 s.
 //
-// The limits are a tenth above the figures of the manual.
+// The limits are a tenth above the published figures.
 func TestSizingOfALargeState(t *testing.T) {
 	run := func(name string, plannedMiB float64, config raft.Config) {
 		t.Run(name, func(t *testing.T) {
