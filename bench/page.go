@@ -18,29 +18,43 @@ The lead says how many times better Parley is than the best other library with t
 
 const commands = `## Measure again
 
-A program writes these pages, and [performance](../docs/performance.md) explains them. To measure all sections again, or some of them:
+A program writes these pages from the comments and the results of the benchmarks. To measure all sections again, or some of them:
 
 	go -C bench run . -o README.md
 	go -C bench run . -o README.md ring lb
 	BENCH_NETWORK=1 go -C bench run . -o README.md -count 3 network    # only on request, as root
-	BENCH_JOB_RUNS=100000 go -C bench run . -o README.md -count 1 -bench Aged memory    # only on request
-	BENCH_AGED_GROUPS=1 go -C bench run . -o README.md -count 1 -bench AgedGroups raft    # only on request
 	go -C bench run . -o README.md -count 5 slow-disk    # only on request, with strace
 
-The program saves each section as soon as it is measured. The flag -count sets the number of runs, and -bench selects tables. With both -bench and -o, a section keeps its other tables. A run of a whole section keeps the tables Aged and AgedGroups. The machine is a virtual one that shares its processors, so a lead can change by half or more between two single runs. On another machine the values differ, and the ratios can differ too. The output of the program also has allocations and median latencies.
+The flag -count sets the number of runs. The flag -bench selects tables, and the section keeps its other ones. A selected table is replaced as a whole, so leave out -o to measure single rows. The tables Aged and AgedGroups have commands of their own, and other runs keep them. The output of the program also has allocations and median latencies.
 `
 
 const legend = `## How to read the tables
 
 - The values are medians, and the best one of a row is **bold**. The lead can differ from the ratio of two medians.
 - Compare values only within a row, because tables and rows can come from different machines.
+- The machines are virtual ones that share their processors, so a lead can change by half or more between two single runs. On another machine, the ratios can differ too.
 - The time beside a rate is the processor time for one operation, of clients and servers together.
 - A column in *italics* has a weaker guarantee, and its title says what it leaves out. It counts neither for the lead nor for the best value.
-- A column "parley with" has a setting that is not the default. It gets a lead of its own.
+- The lead is that of the column "parley". Other columns of Parley do not count for it.
 - A lead above 100 is left out, because the libraries then do different work.
 `
 
 const otherComparisons = `[pbft and CometBFT](pbft/README.md) have a page of their own. Other programs measure [crdt/replicate and dskit](results/crdt.md#replication), [gossip under faults](results/gossip.md#under-faults) and the [hit rates of cache with a TTL](results/cache.md#hit-rates-with-a-ttl).
+`
+
+const otherLibraries = `## Other libraries
+
+[Migrating](../docs/migrating.md) compares more libraries in detail.
+
+| Package | Other library | Better here | Better there |
+|---|---|---|---|
+| retry, breaker | failsafe-go | retry has idempotency keys, and breaker keeps a breaker for each key. | failsafe-go composes more policies. |
+| lb | the balancers of gRPC-Go | lb works with net/http as well as in gRPC-Go, and avoids slow backends. | gRPC-Go has xDS. |
+| transport/tcp | gRPC-Go | It takes the names of nodes from their certificates. | gRPC has streams, and exists for other languages. |
+| ring | buraksezer/consistent, serialx/hashring, lafikl/consistent | ring has zones, and plans for moving data. It gives keys other owners, so stored data has to move. | serialx and lafikl change a ring faster, with fewer points for each node. |
+| pubsub | cskr/pubsub, watermill, NATS JetStream | The bus has wildcards, typed events and a policy for slow subscribers. The durable queue keeps each key in order across retries. | watermill has adapters for many brokers. Consumers of JetStream do not wait for the disk. |
+| crdt | Automerge, Yjs | crdt has native Go types, and their state is small. | Both can edit text. |
+| transport/sim | gosim | It runs with the standard Go toolchain, and with real net/http clients and servers. | gosim simulates the files and clocks of any code, not only those of this library. |
 `
 
 // resultsFolder is beside the overview, and has a page for each section.
@@ -78,7 +92,7 @@ func readSections(overview string) (map[string]string, error) {
 // writePages writes the overview, and beside it the chart and the page of each section.
 func writePages(overview string, sections map[string]string) error {
 	folder, base := filepath.Split(overview)
-	link := "[The overview](../" + base + ") explains the lead and the tables, and has the commands that write this page.\n\n"
+	link := "A program writes this page, and [the overview](../" + base + ") explains it.\n\n"
 	files := map[string]string{base: overviewOf(sections), chartFile: headlineChart(sections)}
 	for name, text := range sections {
 		files[sectionFile(name)] = sectionTitle(name) + link + text
@@ -94,7 +108,7 @@ func writePages(overview string, sections map[string]string) error {
 	return nil
 }
 
-// overviewOf returns the page with the headlines, the list of sections, the legend and the commands.
+// overviewOf returns the page with the headlines, the list of sections and the fixed texts.
 func overviewOf(sections map[string]string) string {
 	var page strings.Builder
 	page.WriteString(head)
@@ -103,7 +117,7 @@ func overviewOf(sections map[string]string) string {
 	for _, name := range slices.Sorted(maps.Keys(sections)) {
 		fmt.Fprintf(&page, "| [%s](%s) | %s |\n", name, sectionFile(name), strings.Join(tableNames(sections[name]), ", "))
 	}
-	fmt.Fprintf(&page, "\n%s\n%s\n%s", otherComparisons, legend, commands)
+	fmt.Fprintf(&page, "\n%s\n%s\n%s\n%s", otherComparisons, legend, commands, otherLibraries)
 	return page.String()
 }
 
