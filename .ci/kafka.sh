@@ -4,6 +4,7 @@
 older_kafka=4.1.2 # before 4.2, a commit has no topic ID
 newest_kafka=4.4.0
 
+# The tests with three brokers, which need Java 17. The step long adds the newest version.
 step_kafka() {
 	go -C pubsub/kafka test -count=1 -skip MockCluster . -kafka39
 	with_brokers $older_kafka 1x

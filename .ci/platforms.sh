@@ -3,7 +3,8 @@
 # Wine has the names, share modes and error numbers of Windows, but the file system and the TCP of Linux.
 # qemu calculates as arm64 does, but has the memory order of its host.
 
-# The workspace of the examples has the library and all adapters whose code depends on the platform.
+# The checks of go vet for Windows, macOS and 32 bits. The workspace of the examples has the library
+# and all adapters whose code depends on the platform.
 step_platforms() {
 	local platform analyze
 	analyze=$(tool analyze)
@@ -15,7 +16,7 @@ step_platforms() {
 	echo "ok linux/386"
 }
 
-# The packages that touch files.
+# The tests of the packages that touch files, under Wine.
 step_windows() {
 	can_run_wine || return 0
 	start_wine
@@ -23,6 +24,7 @@ step_windows() {
 	stop_wine
 }
 
+# The whole library, examples/cap and the demo of kv, under Wine.
 step_windows-all() {
 	can_run_wine || return 0
 	start_wine
@@ -62,11 +64,13 @@ step_oldest-go() {
 
 newest_go=go1.27.3 # the go command downloads it
 
+# The step test and verify/roundtrippers with that version.
 step_newest-go() {
 	GOTOOLCHAIN=$newest_go with_more_memory step_test
 	GOTOOLCHAIN=$newest_go go -C verify test -count=1 ./roundtrippers # its oracle is net/http, which changes
 }
 
+# The adapters, the examples and the data of the releases with that version.
 step_newest-go-all() {
 	local race=() # .ci/race.sh cannot repair the race detector of a downloaded toolchain
 	GOTOOLCHAIN=$newest_go step_adapters

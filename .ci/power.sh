@@ -9,6 +9,7 @@ guest_packages=        # the folder with the unpacked kernel and BusyBox
 # In the order of loading. Some kernels have one of them built in, or do not need it.
 guest_modules=(brd dm-mod dm-bufio dm-snapshot dm-flakey dm-log-writes crc32c_generic libcrc32c xfs xor raid6_pq zstd_compress btrfs)
 
+# The jobs of verify/power.
 step_power() {
 	local seed=${POWER_SEED:-$(draw_first_seed)} PATH=$PATH:/usr/sbin:/sbin
 	echo "The seed is $seed."

@@ -1,6 +1,6 @@
 # The steps of .ci/run that take hours. The GitHub workflow runs each of them as a job of its own.
 
-# The step seeds comes last, because new seeds are the most likely to fail.
+# All long searches. The step seeds comes last, because new seeds are the most likely to fail.
 step_search() {
 	local name
 	for name in behaviour platforms-all mutants long ageing seeds; do run_step $name; done
@@ -31,7 +31,7 @@ step_mutants() {
 # The seeds up to 20,000 are left to the tests that decide about a commit.
 draw_first_seed() { echo "${SIM_SEED:-$((20001 + RANDOM * 30000 + RANDOM))}"; }
 
-# The simulations, with many seeds.
+# The simulations, with SIM_SEEDS seeds, by default 500, and some with more.
 step_seeds() {
 	local first
 	first=$(draw_first_seed)
