@@ -13,7 +13,6 @@ import (
 )
 
 // invalidatedKey is for the two members that run during all events.
-var invalidatedKey = agetest.Growth{Row: "The invalidated keys of a `cache`", Times: 2}
 
 func valueOfKey(key string) string { return fmt.Sprintf("%1000s", key) }
 
@@ -41,7 +40,7 @@ func cacheMembers(w *world) agetest.System {
 	members := []string{"a", "b", newName(0)}
 	f := cacheFleet(w, func() []string { return members })
 	f.start(members...)
-	grows := []agetest.Growth{{Row: "The former members of a `cache`", Times: 2}, invalidatedKey}
+	grows := formerCacheMember.Plus(invalidatedKey).Times(2)
 	return agetest.System{Grows: grows, Status: f.status, Settle: sleep(time.Minute), Event: func(i int) error {
 		f.stop(newName(i - 1))
 		members = []string{"a", "b", newName(i)}
@@ -60,7 +59,7 @@ func cacheHungMember(w *world) agetest.System {
 	time.Sleep(time.Minute)
 	w.hung.Store("c")
 	return agetest.System{
-		Grows:  []agetest.Growth{invalidatedKey},
+		Grows:  invalidatedKey.Times(2),
 		Status: f.status,
 		Event: func(i int) error {
 			time.Sleep(time.Second)

@@ -22,12 +22,7 @@ import (
 	"github.com/parley-go/parley/transport"
 )
 
-const (
-	raftLog      = "The log of a Raft group"
-	raftSessions = "The sessions of a Raft group"
-	raftCallers  = "The callers of a Raft leader"
-	leaseCommand = 30 // bytes
-)
+const leaseCommand = 30 // bytes
 
 // A counter is a state machine whose result is the number of its commands.
 type counter struct{ atomic.Uint64 }
@@ -92,8 +87,8 @@ func raftReplacements(w *world) agetest.System {
 	f.start(first...)
 	check(f.nodes[first[2]].Ready(w.Context()))
 	var commands sequence
-	grows, cycle := []agetest.Growth{{Row: raftCallers, Times: 1}}, agetest.Cycle{Disk: 2 * segmentSize}
-	return agetest.System{Grows: grows, Dir: dir, Cycle: cycle, Status: f.status, Settle: sleep(time.Minute), Event: func(i int) error {
+	cycle := agetest.Cycle{Disk: 2 * segmentSize}
+	return agetest.System{Grows: raftCaller, Dir: dir, Cycle: cycle, Status: f.status, Settle: sleep(time.Minute), Event: func(i int) error {
 		leaving, staying, joining := newName(i-1), f.nodes["a"], newName(i+1)
 		f.start(joining)
 		if err := errors.Join(staying.AddVoter(w.Context(), joining), staying.Remove(w.Context(), leaving)); err != nil {
@@ -138,8 +133,7 @@ func afterManyCallers(system agetest.System) agetest.System {
 func raftClients(w *world) agetest.System {
 	f := startRaft(w)
 	commands := fillBuffers(w.Context(), f.nodes["a"])
-	grows := []agetest.Growth{{Row: raftSessions, Times: 3}}
-	return afterManyCallers(agetest.System{Grows: grows, Status: f.status, Event: func(i int) error {
+	return afterManyCallers(agetest.System{Grows: raftSession.Times(3), Status: f.status, Event: func(i int) error {
 		t := w.join(newName(i))
 		defer t.Close()
 		session, err := must(raft.Connect(t, abc...)).NewSession(w.Context())
@@ -185,7 +179,7 @@ func leaseLocks(w *world) agetest.System {
 	const entries = 4    // the session and the lock each begin and end
 	const inStorage = 32 // the bytes of each entry in a MemoryStorage
 	return afterManyCallers(agetest.System{
-		Grows:  []agetest.Growth{{Row: raftLog, Times: 3 * entries, Payload: leaseCommand + inStorage}},
+		Grows:  raftEntry(leaseCommand + inStorage).Times(3 * entries),
 		Status: func() []http.Handler { return statusOf(parts...) },
 		Settle: sleep(time.Minute),
 		Event: func(i int) error {
@@ -232,7 +226,7 @@ func pbftDeploys(w *world) agetest.System {
 	f := startPBFT(w)
 	var commands sequence
 	return agetest.System{
-		Grows:  []agetest.Growth{{Row: "The sessions of `pbft`", Times: 4}},
+		Grows:  pbftSession.Times(4),
 		Status: f.status,
 		Settle: sleep(time.Minute),
 		Event: func(i int) error {

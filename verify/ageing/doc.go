@@ -6,8 +6,8 @@
 // operation allocates and sends. It also checks the results of all calls. The status must be clean
 // while the system is healthy, and must have a problem while calls fail at a limit.
 //
-// A measure may grow only by the figures in the table "What grows with history" of
-// docs/performance.md, which the test reads. By default N is small, and the flag -ageing multiplies it:
+// A measure may grow only by the figures in growth_test.go. By default N is small, and the flag -ageing
+// multiplies it:
 //
 //	go test ./ageing -v -run Ageing/gossip    # prints the measures
 //	go test ./ageing -ageing 10 -timeout 2h
@@ -15,6 +15,6 @@
 // The comparison ignores 96 KiB and 5% of the heap, so only a high age finds a leak of a few bytes.
 //
 // The adapters for Pebble, JetStream, Kafka and Redis have a TestAgeing in their own modules, which
-// runs only with that flag. All use internal/testkit/agetest. To age a release, copy that package, the tests
-// and docs/performance.md into its tree.
+// runs only with that flag. All use internal/testkit/agetest. To age a release, copy that package and
+// the tests into its tree.
 package ageing

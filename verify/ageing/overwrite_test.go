@@ -34,7 +34,7 @@ type overwriter[S crdt.State[S]] struct {
 }
 
 // alone returns the row of a type.
-func (o overwriter[S]) alone(grows ...agetest.Growth) func(*world) agetest.System {
+func (o overwriter[S]) alone(grows agetest.Growth) func(*world) agetest.System {
 	return func(*world) agetest.System {
 		state := o.newState(newName(0))
 		save := func() []byte { return must(state.MarshalBinary()) }
@@ -55,13 +55,8 @@ func (o overwriter[S]) alone(grows ...agetest.Growth) func(*world) agetest.Syste
 }
 
 // inMap returns the row of a type as the value of each of mapKeys. The map gains each replica name once.
-func inMap[V crdt.Nestable[V]](o overwriter[V], forEachKey ...agetest.Growth) func(*world) agetest.System {
-	grows := []agetest.Growth{names}
-	for _, growth := range forEachKey {
-		growth.Times *= float64(len(mapKeys))
-		grows = append(grows, growth)
-	}
-	return mapOf(mapKeys, o).alone(grows...)
+func inMap[V crdt.Nestable[V]](o overwriter[V], forEachKey agetest.Growth) func(*world) agetest.System {
+	return mapOf(mapKeys, o).alone(replicaName.Plus(forEachKey.Times(float64(len(mapKeys)))))
 }
 
 func mapOf[V crdt.Nestable[V]](keys []string, o overwriter[V]) overwriter[*crdt.ORMap[string, V]] {
@@ -81,14 +76,7 @@ func mapOf[V crdt.Nestable[V]](keys []string, o overwriter[V]) overwriter[*crdt.
 	}
 }
 
-// The growth that the manual allows for each replica name.
-var (
-	names          = agetest.Growth{Row: namedCounter, Times: 1}
-	rights         = agetest.Growth{Row: "A `BoundedCounter`", Times: 1}
-	counts         = agetest.Growth{Row: "A rarely changed counter in an `ORMap`", Times: 1}
-	copiedElements = agetest.Growth{Row: "A `GSet`, `TwoPhaseSet` or `LWWSet` in an `ORMap`", Times: float64(len(elements)), Payload: valueSize}
-	copiedEntries  = agetest.Growth{Row: "An `ORMap` of `LWWMap`", Times: 1, Payload: valueSize}
-)
+var copiedElements = setElementInMap.Times(float64(len(elements)))
 
 func unnamed[S any](string) *S { return new(S) }
 

@@ -44,8 +44,8 @@ type System struct {
 	// Limit is the error of a limit that the events reach after the age N. The status must show that.
 	// The cost of refused calls is not measured.
 	Limit error
-	// Grows lists what the manual allows to grow.
-	Grows []Growth
+	// Grows is the allowed growth, on all nodes together.
+	Grows Growth
 
 	Dir     string       // has all files of the system
 	Sent    func() int64 // the bytes that all nodes have sent so far
@@ -63,22 +63,14 @@ type Cycle struct{ Heap, Disk, Encoded int64 }
 // other test may run at the same time.
 func Run(t testing.TB, n int, system System) {
 	t.Helper()
-	manual, err := readManual()
-	if err != nil {
-		t.Fatal(err)
-	}
-	report, err := run(manual, n, system)
+	report, err := run(n, system)
 	t.Log(report)
 	if err != nil {
 		t.Error(err)
 	}
 }
 
-func run(manual string, n int, system System) (report string, err error) {
-	allowed, err := allowanceOf(manual, system.Grows)
-	if err != nil {
-		return "", err
-	}
+func run(n int, system System) (report string, err error) {
 	a := &aged{System: system, window: n / 4}
 	young, err := a.samplesAt(n/2, n*3/4)
 	if err != nil {
@@ -99,7 +91,7 @@ func run(manual string, n int, system System) (report string, err error) {
 	if err != nil {
 		return "", err
 	}
-	c := comparison{peakOf(append(young, last...)), old, allowed, [measures]int64{heap: a.Cycle.Heap, disk: a.Cycle.Disk, encoded: a.Cycle.Encoded}}
+	c := comparison{peakOf(append(young, last...)), old, a.Grows, [measures]int64{heap: a.Cycle.Heap, disk: a.Cycle.Disk, encoded: a.Cycle.Encoded}}
 	for start := time.Now(); c.check() != nil && time.Since(start) < a.Timeout; {
 		time.Sleep(a.Timeout / 50)
 		if err := a.measureHeld(&old[len(old)-1]); err != nil {

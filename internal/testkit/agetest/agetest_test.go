@@ -15,19 +15,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const testManual = manualHeading + `
-| What grows | By how much |
-|---|---|
-| A list | 10,000 bytes in memory and 100 bytes encoded |
-| A copied list | 10,000 bytes in memory. Calls cost more. |
-
-## Another section
-
-| A file | 10,000 bytes on disk |
-`
-
 func errorOf(system System) error {
-	_, err := run(testManual, 4, system)
+	_, err := run(4, system)
 	return err
 }
 
@@ -58,32 +47,35 @@ func TestEachKindOfGrowthFails(t *testing.T) {
 	}
 }
 
-func TestGrowthPassesOnlyAsTheManualStatesIt(t *testing.T) {
+func TestGrowthPassesOnlyAsStated(t *testing.T) {
 	young := sample{10, [measures]int64{heap: 1e5, encoded: 1000, allocated: 1e4}}
+	list := Growth{Heap: 10_000, Encoded: 100}
+	copiedList := Growth{Heap: 10_000, RisingCost: true}
 	for _, c := range []struct {
-		row     string
+		name    string
+		allowed Growth
 		old     [measures]int64
 		failure string
 	}{
-		{"A list", [measures]int64{heap: 1e6, encoded: 1e4}, ""},
-		{"A list", [measures]int64{heap: 2e6, encoded: 1e4}, "heap: "},
-		{"A list", [measures]int64{heap: 1e6, encoded: 2000}, "grow by only"},
-		{"A list", [measures]int64{encoded: 1e4, disk: 1e6}, "disk: "},
-		{"A list", [measures]int64{encoded: 1e4, allocated: 1e5}, "allocated for each operation: "},
-		{"A copied list", [measures]int64{allocated: 1e5}, ""},
-		{"A copied list", [measures]int64{allocated: 1e6}, "allocated for each operation: "},
+		{"as stated", list, [measures]int64{heap: 1e6, encoded: 1e4}, ""},
+		{"more heap", list, [measures]int64{heap: 2e6, encoded: 1e4}, "heap: "},
+		{"figure too high", list, [measures]int64{heap: 1e6, encoded: 2000}, "grow by only"},
+		{"another measure", list, [measures]int64{encoded: 1e4, disk: 1e6}, "disk: "},
+		{"cost rises", list, [measures]int64{encoded: 1e4, allocated: 1e5}, "allocated for each operation: "},
+		{"cost may rise", copiedList, [measures]int64{allocated: 1e5}, ""},
+		{"cost rises faster", copiedList, [measures]int64{allocated: 1e6}, "allocated for each operation: "},
+		{"multiple", list.Times(2), [measures]int64{heap: 2e6, encoded: 2e4}, ""},
+		{"sum", list.Plus(copiedList), [measures]int64{heap: 2e6, encoded: 1e4, allocated: 1e5}, ""},
 	} {
-		allowed, err := allowanceOf(testManual, []Growth{{Row: c.row, Times: 1}})
-		require.NoError(t, err)
-		err = comparison{young: young, old: []sample{{100, c.old}}, allowed: allowed}.check()
-		if c.failure == "" {
-			require.NoError(t, err)
-		} else {
-			require.ErrorContains(t, err, c.failure)
-		}
+		t.Run(c.name, func(t *testing.T) {
+			err := comparison{young: young, old: []sample{{100, c.old}}, allowed: c.allowed}.check()
+			if c.failure == "" {
+				require.NoError(t, err)
+			} else {
+				require.ErrorContains(t, err, c.failure)
+			}
+		})
 	}
-	_, err := allowanceOf(testManual, []Growth{{Row: "A file", Times: 1}})
-	require.ErrorContains(t, err, "has 0 rows")
 }
 
 func TestTheStatusHasAProblemExactlyAtALimit(t *testing.T) {

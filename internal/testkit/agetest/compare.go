@@ -22,7 +22,7 @@ var rules = [measures]struct {
 	sent:       {"sent for each operation", 64, 25},
 }
 
-// The manual has round figures, so growth may exceed them by a quarter. Encoded sizes are exact, so
+// A Growth has round figures, so a measure may exceed them by a quarter. Encoded sizes are exact, so
 // a figure for them also fails if it is three times too high.
 const (
 	aboveFigure = 1.25
@@ -43,18 +43,18 @@ func peakOf(samples []sample) (peak sample) {
 type comparison struct {
 	young   sample
 	old     []sample
-	allowed allowance
+	allowed Growth
 	cycle   [measures]int64
 }
 
 // limit returns the highest value that a measure may have at an age.
 func (c comparison) limit(m measure, age int) int64 {
 	young := c.young.values[m]
-	if c.allowed.costs && (m == allocated || m == sent) {
+	if c.allowed.RisingCost && (m == allocated || m == sent) {
 		young = young * int64(age) / int64(c.young.age)
 	}
 	limit := young + young*rules[m].percent/100 + rules[m].absolute + c.cycle[m]
-	return limit + int64(aboveFigure*c.allowed.perEvent[m]*float64(age-c.young.age))
+	return limit + int64(aboveFigure*c.allowed.perEvent(m)*float64(age-c.young.age))
 }
 
 func (c comparison) oldest() sample { return c.old[len(c.old)-1] }
@@ -67,13 +67,13 @@ func (c comparison) check() error {
 	var failures []error
 	for m := range measures {
 		if !slices.ContainsFunc(c.old, func(s sample) bool { return s.values[m] <= c.limit(m, s.age) }) {
-			failures = append(failures, fmt.Errorf("%s: %d has become %d, which is %.2f for each event, but %s allows %.0f",
-				rules[m].name, c.young.values[m], c.oldest().values[m], c.growthPerEvent(m), manualPage, c.allowed.perEvent[m]))
+			failures = append(failures, fmt.Errorf("%s: %d has become %d, which is %.2f for each event, but Grows allows %.0f",
+				rules[m].name, c.young.values[m], c.oldest().values[m], c.growthPerEvent(m), c.allowed.perEvent(m)))
 		}
 	}
-	stated, measured := c.allowed.perEvent[encoded], c.growthPerEvent(encoded)
+	stated, measured := c.allowed.Encoded, c.growthPerEvent(encoded)
 	if c.oldest().values[encoded] > 0 && stated > 0 && stated > belowFigure*measured {
-		failures = append(failures, fmt.Errorf("encoded values grow by only %.1f for each event, but %s says %.0f", measured, manualPage, stated))
+		failures = append(failures, fmt.Errorf("encoded values grow by only %.1f for each event, but Grows says %.0f", measured, stated))
 	}
 	return errors.Join(failures...)
 }
