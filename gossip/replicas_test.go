@@ -27,7 +27,7 @@ const (
 )
 
 // A replicaSet scales and replaces the pods of a deployment. From those changes, it works out
-// which conditions of docs/guarantees.md still hold.
+// which conditions of HasQuorum still hold.
 type replicaSet struct {
 	*deployment
 	members  []string // that have not ended, oldest first

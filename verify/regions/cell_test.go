@@ -147,7 +147,7 @@ func (c *cell) gap(p protocol) time.Duration {
 	return gap
 }
 
-// checkOperation records a fault if an operation fails, or takes longer than promised.
+// checkOperation records a fault if an operation fails, or takes too long.
 func (c *cell) checkOperation(p protocol, op operation, i int) {
 	began := time.Now()
 	err := within(3*time.Minute, func(ctx context.Context) error { return op(ctx, i) })
@@ -164,7 +164,7 @@ func (c *cell) checkOperation(p protocol, op operation, i int) {
 	}
 }
 
-// checkTraffic records a fault if a load sends more than promised, beyond the idle traffic.
+// checkTraffic records a fault if a load sends too much, beyond the idle traffic.
 func (c *cell) checkTraffic(needed int, load func()) {
 	idleRate := c.bytesPerSecond(5 * time.Second)
 	before := c.bytes.Load()

@@ -146,7 +146,7 @@ func TestGuardALongUploadKeepsItsConnection(t *testing.T) {
 	})
 }
 
-// docs/guarantees.md promises this also for an idle connection.
+// tcp.Config.KeepAlive promises this also for an idle connection.
 func TestGuardASilentPeerIsNoticed(t *testing.T) {
 	for _, use := range []string{"idle", "call", "send"} {
 		t.Run(use, func(t *testing.T) {
