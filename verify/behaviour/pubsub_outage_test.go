@@ -13,7 +13,7 @@ import (
 )
 
 // The family pubsub/outage lets all handlers fail for a time, which can be shorter or longer than the
-// deliveries of the default Group and of the package comment last.
+// 10 or 30 deliveries of a Group last.
 func TestPubsubOutage(t *testing.T) {
 	simulatedSituations(t, "pubsub/outage", 30, func(t *testing.T, s *situation) {
 		outage := s.span(30*time.Second, time.Hour)
