@@ -332,7 +332,7 @@ func TestAReplayOutlastsALeaderThatDoesNotTellItsEnd(t *testing.T) {
 func TestGroupOfThePackageCommentOutlastsTenMinutes(t *testing.T) {
 	comment, err := os.ReadFile("doc.go")
 	require.NoError(t, err)
-	require.Contains(t, string(comment), "MaxDeliveries: 30,")
+	require.Contains(t, string(comment), "MaxDeliveries of 30")
 	inCluster(t, 1, func(t *testing.T, c *cluster) {
 		c.produce(numbered(0, 2, 2)...)
 		recovery := time.Now().Add(10 * time.Minute)
