@@ -11,7 +11,7 @@ import (
 	"github.com/parley-go/parley/crdt"
 )
 
-// These tests take the recipes of the package comment, the Examples and docs/save-load-restart.md through faults.
+// These tests take the recipes of the package comment and the Examples through faults.
 
 func loadInto[S crdt.State[S]](t *testing.T, state S, saved []byte) S {
 	t.Helper()

@@ -46,7 +46,8 @@
 //     keep the same placement.
 //   - Shares are not exactly equal. With the default Config and 100 equal nodes,
 //     the busiest node has about 15% more keys than the average.
-//   - A Range and a Directory can be saved. For the other partitioners, save the nodes.
+//   - A Range and a Directory can be saved, with the same encoders as a state of package crdt. For the
+//     other partitioners, save the nodes and the Config.
 //   - The package does not find out which nodes are alive, and does not copy data.
 //   - Clients that choose their own keys can choose them so that all belong to one node,
 //     because the hash is public. Bounded and Spread limit the impact.

@@ -1,3 +1,3 @@
 // Package encoders gives each type of crdt, vclock and ring that has a state to the common encoding
-// libraries. A library must save the value whole, or return an error. docs/save-load-restart.md has the result.
+// libraries. A library must save the value whole, or return an error.
 package encoders
