@@ -15,10 +15,8 @@
 //   - Package bolt has one file and one dependency, reads faster, and repairs corrupt pages itself.
 //     A node on bolt keeps all keys in memory, and reads all records when it starts.
 //
-// Nodes with either Storage work in one cluster. To change the Storage of a node, start it
-// with an empty one, and wait until it is ready before you change the next node. The node gets back
-// only what other owners have, so it can lose data with a W of 1. Keep the old Storage until you have
-// read your data.
+// Nodes with either Storage work in one cluster. To change the Storage of a node, follow
+// "Replace a disk" in docs/quorum-operations.md.
 //
 // # What to know
 //
