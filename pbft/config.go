@@ -39,9 +39,12 @@ type Config struct {
 	// CheckpointBatches and CheckpointBytes say after how many batches, and after how many
 	// bytes of batches, the members write a snapshot and shorten their logs. They must be the
 	// same on all members. A node keeps the batches of about two such periods in memory.
+	// Defaults 4096 and 64 MiB.
+	//
 	// The group stands still if a period is shorter than the time to write a snapshot. A node that
 	// is behind may never catch up if a period is shorter than Restore and the replay after it, or than
-	// a quarter of Timeout. Defaults 4096 and 64 MiB.
+	// a quarter of Timeout or of the time to transfer a snapshot. A client that is disconnected
+	// for longer than a period can get ErrUncertain instead of its receipt.
 	//
 	// To change them, restart the members one by one. Until two periods after the last restart,
 	// Status may report that the snapshot differs, or that too few members have signed it.
