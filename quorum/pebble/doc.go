@@ -37,6 +37,8 @@
 //     one must not change keys or records.
 //   - If your program has a small Go heap, a higher GOGC makes a busy node faster.
 //   - The *.log files hold data. If all of them are missing, the node recovers from its peers.
+//   - With gRPC in the same go.work, the go command reports an "ambiguous import". Choose a later genproto:
+//     go work edit -replace google.golang.org/genproto=google.golang.org/genproto@v0.0.0-20260921155816-b14227669459
 //
 // # Damage
 //
