@@ -8,11 +8,12 @@ import (
 
 // Do picks a backend, calls f with it, and reports the result to the Balancer. If the guard of one
 // backend refuses the call, such as an open breaker, Do goes on with the next backend: see
-// Failover and Overload in the package comment. It then calls f again, so f must pass all its guards
+// Failover in the package comment. It then calls f again, so f must pass all its guards
 // before it sends anything.
 //
 // Do does not repeat calls that have failed: package retry does. That includes the error of a failed
-// connection, because f may have made another call before.
+// connection, because f may have made another call before. To get through a deploy, call Do inside
+// retry.Do, with one Request.Tried for all attempts. Give f a timeout, so that a backend that hangs fails.
 //
 // The error is that of f, or ErrNoBackends. [Pick.Done] says which errors count as
 // failures. Do uses ctx to tell whether the caller has cancelled the call.
