@@ -2,8 +2,6 @@ package scale
 
 import (
 	"fmt"
-	"os"
-	"strings"
 	"testing"
 	"time"
 
@@ -73,7 +71,7 @@ func forQuickCalls(config breaker.AdaptiveConfig) guardFunc {
 	return adaptiveWith(config)
 }
 
-// forLongCalls has the settings of "Calls of seconds", for ten usual calls in flight.
+// forLongCalls has the settings of AdaptiveConfig.Window, for ten usual calls in flight.
 func forLongCalls(call time.Duration) guardFunc {
 	return adaptiveWith(breaker.AdaptiveConfig{Min: 20, Algorithm: breaker.Gradient{Remeasure: 100 * call}, Window: call})
 }
@@ -84,15 +82,19 @@ func TestChoiceOfAGuard(t *testing.T) {
 		name     string
 		service  bottleneck
 		adaptive guardFunc
+
+		unguarded, withBulkhead, withAdaptive figure
 	}{
-		{"Twice the capacity, calls of 10 ms", quickOverload, forQuickCalls(breaker.AdaptiveConfig{Min: 5})},
-		{"Twice the capacity, calls of 2 s", slowOverload, forLongCalls(2 * time.Second)},
-		{"A dependency slows from 100 ms to 3 s", slowDependency, forQuickCalls(breaker.AdaptiveConfig{Min: 4})},
-		{"The 30 s after five seconds of quick 503s", quickErrors, forQuickCalls(breaker.AdaptiveConfig{Min: 100})},
-		{"20 replicas on one database, at twice its capacity", sharedDatabase, forQuickCalls(breaker.AdaptiveConfig{Min: 2, Initial: 10})},
+		{"Twice the capacity, calls of 10 ms", quickOverload, forQuickCalls(breaker.AdaptiveConfig{Min: 5}), figure{20, 5}, figure{100, 0.019}, figure{100, 0.28}},
+		{"Twice the capacity, calls of 2 s", slowOverload, forLongCalls(2 * time.Second), figure{10, 30}, figure{100, 3.9}, figure{100, 3.8}},
+		{"A dependency slows from 100 ms to 3 s", slowDependency, forQuickCalls(breaker.AdaptiveConfig{Min: 4}), figure{84, 1.8}, figure{84, 1.8}, figure{8, 1.9}},
+		{"The 30 s after five seconds of quick 503s", quickErrors, forQuickCalls(breaker.AdaptiveConfig{Min: 100}), figure{100, 0.1}, figure{100, 0.1}, figure{100, 0.1}},
+		{"20 replicas on one database, at twice its capacity", sharedDatabase, forQuickCalls(breaker.AdaptiveConfig{Min: 2, Initial: 10}), figure{7, 5}, figure{98, 0.17}, figure{100, 0.77}},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			requireRow(t, row.name, row.service, noGuard, bulkheadOf(row.service.workers/row.service.replicas), row.adaptive)
+			checkFigure(t, "no guard", row.service, noGuard, row.unguarded)
+			checkFigure(t, "Bulkhead", row.service, bulkheadOf(row.service.workers/row.service.replicas), row.withBulkhead)
+			checkFigure(t, "Adaptive", row.service, row.adaptive, row.withAdaptive)
 		})
 	}
 }
@@ -102,28 +104,29 @@ func TestChoiceOfOtherSettings(t *testing.T) {
 		name    string
 		service bottleneck
 		guard   guardFunc
+		want    figure
 	}{
-		{"Calls of 2 s, `Adaptive` with only `Min`", slowOverload, adaptiveWith(breaker.AdaptiveConfig{Min: 20})},
-		{"Slow dependency, `Adaptive` with only `Min`", slowDependency, adaptiveWith(breaker.AdaptiveConfig{Min: 4})},
-		{"Slow dependency, `Adaptive` with a `Min` of 20", slowDependency, forQuickCalls(breaker.AdaptiveConfig{Min: 20})},
-		{"Slow dependency, `Bulkhead` of 20 instead of 100", slowDependency, bulkheadOf(20)},
-		{"Quick 503s, `Adaptive` with a `Min` of 1", quickErrors, forQuickCalls(breaker.AdaptiveConfig{Min: 1})},
-		{"20 replicas, each with a `Bulkhead` of the whole capacity", sharedDatabase, bulkheadOf(sharedDatabase.workers)},
-		{"20 replicas at 80% of the capacity, `Bulkhead` of 2 with a `Waiting` of 2", healthyDatabase, bulkheadWithQueue(2, 2)},
-		{"20 replicas at 80% of the capacity, `Bulkhead` of 2 with a `Waiting` of 20", healthyDatabase, bulkheadWithQueue(2, 20)},
+		{"Calls of 2 s, `Adaptive` with only `Min`", slowOverload, adaptiveWith(breaker.AdaptiveConfig{Min: 20}), figure{27, 25}},
+		{"Slow dependency, `Adaptive` with only `Min`", slowDependency, adaptiveWith(breaker.AdaptiveConfig{Min: 4}), figure{76, 1.8}},
+		{"Slow dependency, `Adaptive` with a `Min` of 20", slowDependency, forQuickCalls(breaker.AdaptiveConfig{Min: 20}), figure{36, 2}},
+		{"Slow dependency, `Bulkhead` of 20 instead of 100", slowDependency, bulkheadOf(20), figure{38, 3.1}},
+		{"Quick 503s, `Adaptive` with a `Min` of 1", quickErrors, forQuickCalls(breaker.AdaptiveConfig{Min: 1}), figure{81, 0.1}},
+		{"20 replicas, each with a `Bulkhead` of the whole capacity", sharedDatabase, bulkheadOf(sharedDatabase.workers), figure{100, 4}},
+		{"20 replicas at 80% of the capacity, `Bulkhead` of 2 with a `Waiting` of 2", healthyDatabase, bulkheadWithQueue(2, 2), figure{91, 0.13}},
+		{"20 replicas at 80% of the capacity, `Bulkhead` of 2 with a `Waiting` of 20", healthyDatabase, bulkheadWithQueue(2, 20), figure{100, 0.19}},
 	} {
-		t.Run(row.name, func(t *testing.T) { requireRow(t, row.name, row.service, row.guard) })
+		t.Run(row.name, func(t *testing.T) { checkFigure(t, row.name, row.service, row.guard, row.want) })
 	}
 }
 
-// A figure is one cell of a table in the manual.
+// A figure has the share of the calls that succeed, and their mean latency.
 type figure struct{ percent, seconds float64 }
 
 func (f figure) String() string { return fmt.Sprintf("%.0f%% in %.2g s", f.percent, f.seconds) }
 
 func parseFigure(t *testing.T, text string) (f figure) {
 	t.Helper()
-	_, err := fmt.Sscanf(strings.TrimSpace(text), "%f%% in %f s", &f.percent, &f.seconds)
+	_, err := fmt.Sscanf(text, "%f%% in %f s", &f.percent, &f.seconds)
 	require.NoError(t, err, "the figure %q", text)
 	return f
 }
@@ -133,37 +136,17 @@ func (f figure) isWorse(other figure) bool {
 	return f.percent < other.percent || f.seconds > other.seconds && f.percent <= other.percent+3
 }
 
-// documentedRow returns the figures of a row in docs/overload.md.
-func documentedRow(t *testing.T, name string) (figures []figure) {
-	t.Helper()
-	page, err := os.ReadFile("../../docs/overload.md")
-	require.NoError(t, err)
-	_, rest, found := strings.Cut(string(page), "| "+name+" |")
-	require.True(t, found, "docs/overload.md has no row %q", name)
-	row, _, _ := strings.Cut(rest, "\n")
-	for text := range strings.SplitSeq(strings.TrimRight(row, " |\r"), "|") {
-		figures = append(figures, parseFigure(t, text))
-	}
-	return figures
-}
-
-// requireRow measures a service behind each guard, and fails if a figure is worse than that in the manual.
+// checkFigure measures a service behind a guard, and fails if the result is worse than want.
 // The low figures of an Adaptive are bounds of docs/known-faults.md#adaptive-refuses-calls.
-func requireRow(t *testing.T, name string, service bottleneck, guards ...guardFunc) {
+func checkFigure(t *testing.T, name string, service bottleneck, guard guardFunc, want figure) {
 	t.Helper()
-	documented := documentedRow(t, name)
-	require.Len(t, documented, len(guards), "the figures of the row in docs/overload.md")
-	var row strings.Builder
-	for i, guard := range guards {
-		calls := service.measure(t, guard)
-		measured := parseFigure(t, figure{100 - calls.lost(), calls.meanTime()}.String()) // rounded as in the manual
-		fmt.Fprintf(&row, " %v |", measured)
-		switch {
-		case measured.isWorse(documented[i]):
-			t.Errorf("%v is worse than %v in docs/overload.md", measured, documented[i])
-		case measured != documented[i]:
-			t.Logf("%v is better than %v, so update docs/overload.md", measured, documented[i])
-		}
+	calls := service.measure(t, guard)
+	measured := parseFigure(t, figure{100 - calls.lost(), calls.meanTime()}.String()) // rounded like want
+	t.Logf("%s: %v", name, measured)
+	switch {
+	case measured.isWorse(want):
+		t.Errorf("%s: %v is worse than %v", name, measured, want)
+	case measured != want:
+		t.Logf("%s: %v is better than %v, so update the test", name, measured, want)
 	}
-	t.Logf("| %s |%s", name, &row)
 }

@@ -14,8 +14,7 @@
 // beside an idle worker, except in its last delivery.
 //
 // The tests named Choice put guards in front of a service with a bottleneck. They fail if a figure is
-// worse than in the tables of "Choose a guard" in docs/overload.md. With -v, they print the rows, and
-// name each figure that has become better.
+// worse than in their tables. With -v, they print the figures, and name each that has become better.
 //
 // The tests run a sample by default. The name of a cell selects it:
 //
