@@ -4,7 +4,7 @@
 //	go -C examples run ./shop demo   # three replicas go through faults, and the books stay right
 //
 // Read api.go, orders.go, provider.go and outbox.go, in this order. README.md shows how to copy
-// the shop, and says why it has these guards.
+// the shop.
 package main
 
 import (

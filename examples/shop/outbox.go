@@ -24,7 +24,8 @@ type event struct {
 //
 // It takes only the oldest event of each key, and hides it for 10 s. So an event is delivered only
 // after the earlier ones of its key, although a duplicate can come later. For that, a transaction
-// must lock the row of the key, here the order, before it inserts an event.
+// must lock the row of the key, here the order, before it inserts an event. Each poll looks
+// at every event that waits behind a postponed one.
 //
 // To feed a broker, let s.deliver append the event with its Key and with pubsub.ID(e.ID).
 func (s *shop) relay(ctx context.Context) (found bool, err error) {
