@@ -18,7 +18,12 @@ package main
 // the time L of the log. No estimate and no entry in flight is then above L + maxLead. The highest
 // estimate advances no faster than real time, so it needs the whole TTL to reach L + maxLead + TTL.
 // A timer starts after the client has sent its command, and opWatch keeps a deletion from removing
-// a key that was renewed in the meantime.
+// a key that was renewed in the meantime. EXAT and PXAT become a TTL by the wall clock of the node
+// that receives them. Keys that v0.8.0 or an earlier version has stored can expire early.
+//
+// Keys expire late by the length of an outage without a leader, by about 1 s after a restart, after
+// a snapshot or if a lagging node writes to them, and by the time that each commit takes beyond 0.4 s.
+// The first command on a key that expired in the last second takes an extra commit.
 
 import (
 	"context"

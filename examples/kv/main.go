@@ -3,7 +3,7 @@
 //	go -C examples run ./kv demo
 //
 // starts three servers, and kills, replaces and disconnects them while clients write. No
-// data is lost. README.md explains how it works, and how to run the servers yourself.
+// data is lost. README.md explains how to run the servers yourself.
 package main
 
 import (

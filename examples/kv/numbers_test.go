@@ -52,7 +52,7 @@ func TestLogWithATinyIncrementIsAppliedWhole(t *testing.T) {
 }
 
 // BenchmarkExtremeNumbers measures Apply for one command. Each number is both the stored value and the
-// increment. It also measures the slowest transaction, which limits.md describes.
+// increment. It also measures the slowest transaction, which README.md describes.
 func BenchmarkExtremeNumbers(b *testing.B) {
 	longest := func(prefix, digit, suffix string) string {
 		return prefix + strings.Repeat(digit, maxValue-len(prefix)-len(suffix)) + suffix

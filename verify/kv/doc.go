@@ -21,4 +21,17 @@
 //     and certificates, and demo_test.go runs the demos.
 //
 // With -race, the race detector also watches the servers.
+//
+// # Redis's own tests
+//
+// The files string, incr, expire, keyspace, scan, protocol, quit and multi of Redis 7.0.15 have 266 tests.
+// Against three servers with -mode cp, 160 pass, and 98 stop at a command that does not exist. Five exceed
+// a limit of kv, one sends a negative number of arguments, and two fail because the test before has
+// stopped. To run them in the sources of Redis:
+//
+//	./runtest --host 127.0.0.1 --port 6379 --singledb --ignore-encoding --ignore-digest --durable \
+//		--tags "-slow -needs:debug -needs:repl -external:skip" --single unit/type/string
+//
+// tests/support/server.tcl must ignore errors of FUNCTION FLUSH and CONFIG SET, and
+// tests/support/test.tcl must send DISCARD and UNWATCH before each test.
 package kv
