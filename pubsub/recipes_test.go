@@ -418,7 +418,7 @@ func TestRecipeRetriesEndAtAConsumerOfAnOlderRelease(t *testing.T) {
 	})
 }
 
-// After a change of IDs, docs/databases.md starts a replay at a time, because offsets can repeat.
+// After a change of IDs, a replay must start at a time, because offsets can repeat.
 func TestRecipeReplayAfterAChangeOfIDsGetsOnlyTheLaterEvents(t *testing.T) {
 	for _, restored := range []bool{false, true} {
 		t.Run(fmt.Sprint("restored topic: ", restored), func(t *testing.T) {
