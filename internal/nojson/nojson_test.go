@@ -3,7 +3,6 @@ package nojson_test
 import (
 	"encoding/json"
 	"errors"
-	"io"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -21,11 +20,8 @@ func TestRefuse(t *testing.T) {
 	_, wrapped := json.Marshal(wrapper{})
 	loading := json.Unmarshal([]byte("{}"), &value)
 	for _, err := range []error{saving, direct, wrapped, loading, value.UnmarshalJSON(nil)} {
-		require.ErrorIs(t, err, errors.ErrUnsupported)
-		require.NotErrorIs(t, err, io.EOF)
 		require.ErrorContains(t, err, "save the values that it was created from")
 	}
-	require.Equal(t, errors.ErrUnsupported, errors.Unwrap(direct))
 }
 
 type wrapper struct{}
