@@ -14,13 +14,12 @@ import (
 
 // Token returns a function for Config.Authorize that accepts the header "Authorization: Bearer SECRET".
 // The command parley sends that header, and the page asks for the secret. Choose a long random one,
-// such as that of [crypto/rand.Text]. White space around it is ignored, so the contents of a file will do,
-// also in UTF-16 with a byte order mark.
+// such as that of [crypto/rand.Text]. White space around it is ignored, so the contents of a file will do.
 //
-// If the secret is empty, Token returns nil, and the handler is read-only.
+// If the secret is empty or not UTF-8, Token returns nil, and the handler is read-only.
 func Token(secret string) func(r *http.Request) (user string, err error) {
-	secret = strings.TrimSpace(configtext.Decode([]byte(secret)))
-	if secret == "" {
+	secret = configtext.Trim(secret)
+	if secret == "" || !configtext.IsUTF8(secret) { // the byte order mark of an empty UTF-16 file is no secret
 		return nil
 	}
 	want := sha256.Sum256([]byte(secret))

@@ -54,7 +54,7 @@ func (c serveConfig) listenAdmin(log *slog.Logger) (*adminServer, error) {
 			return nil, fmt.Errorf("-token-file: %w", err)
 		}
 		if authorize = admin.Token(string(token)); authorize == nil {
-			return nil, fmt.Errorf("-token-file: %s is empty", c.tokenFile)
+			return nil, fmt.Errorf("-token-file: %s is empty or not UTF-8", c.tokenFile)
 		}
 	}
 	handler, err := admin.New(admin.Config{Node: c.name, Authorize: authorize, Logger: log, Timeout: max(5*time.Second, 3*c.raft.election)})
