@@ -143,7 +143,7 @@ func defaultConfig() (c config) {
 	return c
 }
 
-func keyOf(user int) string { return fmt.Sprint("sk-secret-", user) }
+func keyOf(user int) string { return fmt.Sprintf("sk-secret-%010d", user) }
 
 func numberedUsers(count int) map[keyHash]string {
 	users := map[keyHash]string{}

@@ -1,14 +1,12 @@
 package main
 
 import (
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
-	"golang.org/x/text/encoding/unicode"
 )
 
 func TestHugeKeyFileIsRefused(t *testing.T) {
@@ -25,20 +23,13 @@ func TestHugeKeyFileIsRefused(t *testing.T) {
 }
 
 func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
-	const plain = "sk-secret-0 ann\nsk-secret-1 José Ruiz\nsk-secret-2 ann\n"
+	plain := keyOf(0) + " ann\n" + keyOf(1) + " José Ruiz\n" + keyOf(2) + " ann\n"
 	windows := strings.ReplaceAll(plain, "\n", "\r\n")
-	inUTF16 := func(order unicode.Endianness) string {
-		text, err := unicode.UTF16(order, unicode.UseBOM).NewEncoder().String(windows)
-		require.NoError(t, err)
-		return text
-	}
 	for name, file := range map[string]string{
 		"plain":            plain,
 		"CRLF":             windows,
 		"CR":               strings.ReplaceAll(plain, "\n", "\r"),
 		"byte order mark":  "\ufeff" + windows,
-		"UTF-16LE":         inUTF16(unicode.LittleEndian),
-		"UTF-16BE":         inUTF16(unicode.BigEndian),
 		"no final newline": strings.TrimSpace(plain),
 		"tabs":             strings.ReplaceAll(plain, " ", "\t"),
 		"no-break spaces":  strings.ReplaceAll(plain, " ", "\u00a0"),
@@ -46,7 +37,7 @@ func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
 		"comments":         "# key user\n" + strings.Replace(plain, "ann", "ann # laptop", 1),
 	} {
 		t.Run(name, func(t *testing.T) {
-			users, err := parseKeys([]byte(file), slog.New(slog.DiscardHandler))
+			users, err := parseKeys([]byte(file))
 			require.NoError(t, err)
 			require.Equal(t, map[keyHash]string{hashKey(keyOf(0)): "ann", hashKey(keyOf(1)): "José Ruiz", hashKey(keyOf(2)): "ann"}, users)
 		})
@@ -54,39 +45,26 @@ func TestKeyFilesAsPeopleSaveThem(t *testing.T) {
 }
 
 func TestErrorsInKeyFilesNameTheLineButNotTheKey(t *testing.T) {
+	key := keyOf(0)
 	for name, c := range map[string]struct{ file, want string }{
-		"empty":          {"# nobody\r\n", "no key"},
-		"no user":        {"\r\nsk-secret-0\r\n", "line 2 must have a key, a space and a user"},
-		"comma":          {"sk-secret-0, ann", "line 1 may have only"},
-		"quotes":         {`"sk-secret-0" ann`, "line 1 may have only"},
-		"user first":     {"User\tKey\nann sk-secret-0", "line 1 names the user first"},
-		"name first":     {"user_name API key\nann sk-secret-0", "line 1 names the user first"},
-		"email first":    {"email token\nann sk-secret-0", "line 1 names the user first"},
-		"swapped":        {"ann sk-secret-0123456789abcdef", "line 1 names the user first"},
-		"only a heading": {"key user", "no key"},
-		"repeated key":   {"sk-secret-0 ann\nsk-secret-0 bob", "line 2 repeats"},
+		"empty":                 {"# nobody\r\n", "no key"},
+		"no user":               {"\r\n" + key + "\r\n", "line 2 must have a key, a space and a user"},
+		"comma":                 {key + ", ann", "line 1 may have only"},
+		"quotes":                {`"` + key + `" ann`, "line 1 may have only"},
+		"heading":               {"Key\tUser\n" + key + " ann", "line 1 must begin with a random key of at least 20"},
+		"underline":             {"# Key User\n" + strings.Repeat("-", 35) + " ----\n" + key + " ann", "line 2 must begin"},
+		"short key":             {key + " ann\n" + key[:19] + " bob", "line 2 must begin"},
+		"swapped":               {"ann " + key + "0", "line 1 names the user first"},
+		"swapped, long name":    {"annabelle-featherstone " + key + "abcdef", "line 1 names the user first"},
+		"repeated key":          {key + " ann\n" + key + " bob", "line 2 repeats"},
+		"Latin-1":               {key + " ann\n" + keyOf(1) + " Jos\xe9", "line 2 is not UTF-8"},
+		"UTF-16":                {"\xff\xfes\x00k\x00", "line 1 is not UTF-8"},
+		"UTF-16 without a mark": {"s\x00k\x00", "line 1 is not UTF-8"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			_, err := parseKeys([]byte(c.file), slog.New(slog.DiscardHandler))
+			_, err := parseKeys([]byte(c.file))
 			require.ErrorContains(t, err, c.want)
 			require.NotContains(t, err.Error(), "secret")
-		})
-	}
-}
-
-func TestHeadingsAreSkippedButShortKeysWork(t *testing.T) {
-	for line, isKey := range map[string]bool{
-		"key\tuser": false, "API Key  User Name": false, "api_key team": false, "Token Owner": false, "token user_id": false, "--- ----": false,
-		"sk-1234 bob": true, "ollama sk-team": true, "key-1 user": true, "user1 bob": true, "token bob": true, "secret user1": true,
-	} {
-		t.Run(line, func(t *testing.T) {
-			var log strings.Builder
-			users, err := parseKeys([]byte(line+"\r\nsk-secret-0 ann"), slog.New(slog.NewTextHandler(&log, nil)))
-			require.NoError(t, err)
-			require.Equal(t, "ann", users[hashKey(keyOf(0))])
-			require.Equal(t, isKey, users[hashKey(strings.Fields(line)[0])] != "")
-			require.Contains(t, log.String(), "line=1")
-			require.NotContains(t, log.String(), "line=2")
 		})
 	}
 }
