@@ -2,40 +2,35 @@ package server_test
 
 import (
 	"fmt"
-	"log/slog"
-	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/transport/sim"
 )
 
-func TestVoterWithAStrayCharacterIsAcceptedWithAWarning(t *testing.T) {
-	for _, row := range []struct {
-		name, node, voters string
-		want               []string
-	}{
-		{"semicolons", "a", "a;b;c", []string{"a;b;c"}},
-		{"byte order mark", "a", "\ufeffa,b,c", []string{"\ufeffa"}},
-		{"double quotes", "a", `"a,b,c"`, []string{`"a`, `c"`}},
-		{"single quotes", "a", `'a,b,c'`, []string{`'a`, `c'`}},
-		{"typographic quotes", "a", `“a,b,c”`, []string{`“a`, `c”`}},
-		{"own name in quotes too", `"a"`, `"a,b,c"`, []string{`"a`, `c"`}},
-		{"plain names", "a", "a, b-1.internal,zürich_2", nil},
+func TestVoterWithAStrayCharacterIsRefused(t *testing.T) {
+	for _, row := range []struct{ name, node, voters, refused string }{
+		{"semicolons", "a", "a;b;c", "a;b;c"},
+		{"byte order mark", "a", "\ufeffa,b,c", "\ufeffa"},
+		{"double quotes", "a", `"a,b,c"`, `"a`},
+		{"single quotes", "a", `'a,b,c'`, `'a`},
+		{"typographic quotes", "a", `“a,b,c”`, `“a`},
+		{"own name without a quote", "b", `"a,b,c"`, `"a`},
 	} {
 		t.Run(row.name, func(t *testing.T) {
-			var log strings.Builder
 			config := configure(t, "-name", row.node, "-voters", row.voters, "-plaintext", "-seeds", "a:7946", "-listen", ":7946")
-			config.Logger = slog.New(slog.NewTextHandler(&log, nil))
 			sim.Run(t, sim.Config{Seed: 1}, func(w *sim.World) {
-				config.Machine = w.Join("a")
+				config.Machine = w.Join(row.node)
+				_, err := server.Start(config)
+				require.ErrorIs(w.T(), err, raft.ErrInvalid)
+				require.ErrorContains(w.T(), err, fmt.Sprintf("the name %q has a semicolon", row.refused))
+
+				config.Voters = []string{row.node, "b-1.internal", "zürich_2"}
 				require.NoError(w.T(), start(w.T(), config).Close())
 			})
-			require.Equal(t, len(row.want), strings.Count(log.String(), "with commas only"), log.String())
-			for _, voter := range row.want {
-				require.Regexp(t, `level=WARN .*with commas only.* voter=(\Q`+voter+`\E|\Q`+fmt.Sprintf("%q", voter)+`\E)\n`, log.String())
-			}
 		})
 	}
 }
