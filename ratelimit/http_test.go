@@ -3,6 +3,7 @@ package ratelimit_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"math"
 	"net"
 	"net/http"
@@ -233,4 +234,10 @@ func TestProxyOnAUnixSocketIsTrusted(t *testing.T) {
 		r := &http.Request{RemoteAddr: "@", Header: http.Header{"X-Forwarded-For": {field}}}
 		require.Equal(t, want, key(r.WithContext(ctx)), field)
 	}
+}
+
+func TestMiddlewareRemainingHasAtMost15Digits(t *testing.T) {
+	d := ratelimit.Decision{Allowed: true, Remaining: math.MaxInt, Limit: ratelimit.Per(1e9, time.Millisecond), Burst: math.MaxInt}
+	w := get(ratelimit.MiddlewareFunc(func(*http.Request) (ratelimit.Decision, error) { return d, nil }, ok), "")
+	require.Contains(t, w.Header().Get("RateLimit"), fmt.Sprintf(";r=%d;", min(int64(math.MaxInt), 999_999_999_999_999)))
 }

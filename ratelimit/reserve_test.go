@@ -182,3 +182,59 @@ func TestReserve(t *testing.T) {
 		require.Equal(t, 600*ms, l.Reserve().Delay())
 	})
 }
+
+// After another refund and another event, the bucket is in the same state as after the
+// reservation c. Even so, c is not the latest reservation, and cancelling it must not give
+// back tokens that have already come back by themselves.
+func TestCancelAfterRefundsAndEvents(t *testing.T) {
+	l := newLimiter(t, ratelimit.Per(1, time.Second), 20)
+	require.True(t, l.AllowN(start, 10))
+	b, c := l.ReserveN(start, 5), l.ReserveN(start, 5)
+	b.CancelAt(start)
+	at := after(12 * time.Second) // the first ten are back
+	require.True(t, l.AllowN(at, 5))
+	c.CancelAt(at)
+	require.False(t, l.AllowN(at, 16), "5 of 20 tokens were taken at the same time")
+	require.LessOrEqual(t, l.Decide(at, 0).Remaining, 15)
+}
+
+// Like TestReserveAndCancelKeepTheLimit, but with pauses in which the bucket fills. Only then
+// can tokens be given back twice.
+func TestCancelWithPausesKeepsTheLimit(t *testing.T) {
+	limit := ratelimit.Per(1, time.Second)
+	for seed := range uint64(3000) {
+		random := rand.New(rand.NewPCG(seed, 9))
+		burst := 4 + random.IntN(6)
+		l := newLimiter(t, limit, burst)
+		type reserved struct {
+			r *ratelimit.Reservation
+			event
+		}
+		var now time.Duration
+		var reservations []reserved
+		for range 100 {
+			if random.IntN(4) == 0 {
+				now += time.Duration(random.IntN(burst)) * time.Second
+			}
+			if random.IntN(3) == 0 && len(reservations) > 0 {
+				i := max(0, len(reservations)-1-random.IntN(6))
+				reservations[i].r.CancelAt(after(now))
+				reservations = append(reservations[:i], reservations[i+1:]...)
+				continue
+			}
+			n := 1 + random.IntN(burst/2)
+			if r := l.ReserveN(after(now), n); r.DelayFrom(after(now)) > 0 {
+				r.CancelAt(after(now))
+			} else {
+				reservations = append(reservations, reserved{r, event{now, n}})
+			}
+		}
+		events := make([]event, 0, len(reservations))
+		for _, h := range reservations {
+			events = append(events, h.event)
+		}
+		if len(events) > 0 {
+			requireLimit(t, events, limit, burst)
+		}
+	}
+}

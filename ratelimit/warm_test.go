@@ -110,3 +110,14 @@ func TestInvalidWarmConfig(t *testing.T) {
 	_, err := ratelimit.NewWarm(ratelimit.Limit{}, 1, ratelimit.WarmConfig{})
 	require.ErrorContains(t, err, "Limit.Period")
 }
+
+// A request for 0 tokens, or for more than the burst, does not start a warm-up.
+func TestWarmUpBeginsOnlyWithAnEvent(t *testing.T) {
+	l := newWarm(t, ratelimit.Per(100, time.Second), 30, ratelimit.WarmConfig{})
+	for at := time.Duration(0); at <= 30*time.Minute; at += 3 * time.Second {
+		require.Equal(t, 10, l.Decide(after(at), 0).Remaining, "a third of the burst, at %v", at)
+		require.False(t, l.AllowN(after(at), 31))
+	}
+	require.True(t, l.AllowN(after(30*time.Minute), 10))
+	require.False(t, l.AllowN(after(30*time.Minute), 1))
+}

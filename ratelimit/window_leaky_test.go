@@ -127,3 +127,23 @@ func TestInvalidWindowConfig(t *testing.T) {
 	}
 	require.True(t, newWindow(t, ratelimit.Per(1, 1), 0).AllowN(start, 1), "a period of 1 ns has one slot")
 }
+
+// A waiter that is ready no longer counts as waiting, even if its goroutine has not run yet.
+func TestLeakyQueueIgnoresReadyWaiters(t *testing.T) {
+	for range 50 {
+		synctest.Test(t, func(t *testing.T) {
+			l, err := ratelimit.NewLeaky(ratelimit.Per(10, time.Second), ratelimit.LeakyConfig{Queue: 1})
+			require.NoError(t, err)
+			require.NoError(t, l.Wait(t.Context()))
+			results := make(chan error, 2)
+			go func() {
+				time.Sleep(100 * ms) // until the other waiter is ready
+				results <- l.Wait(t.Context())
+			}()
+			synctest.Wait()
+			go func() { results <- l.Wait(t.Context()) }()
+			require.NoError(t, <-results)
+			require.NoError(t, <-results)
+		})
+	}
+}

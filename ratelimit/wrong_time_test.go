@@ -105,3 +105,23 @@ func TestDelayedCallerAddsNoTokens(t *testing.T) {
 		})
 	}
 }
+
+// A request for 0 tokens at a time far in the future must not add tokens for earlier times.
+// The same holds for a request for another key.
+func TestTimesOutOfOrderAndFarApart(t *testing.T) {
+	for _, limit := range []ratelimit.Limit{ratelimit.Per(1_000_003, time.Second), ratelimit.Per(777_777, time.Second)} {
+		for _, far := range []time.Duration{time.Hour, 60 * 24 * time.Hour} {
+			l := newLimiter(t, limit, 10)
+			require.True(t, l.AllowN(start, 10))
+			l.Decide(after(far), 0)
+			require.False(t, l.AllowN(start, 1), "%v, %v ahead", limit, far)
+			require.True(t, l.AllowN(after(far), 10))
+
+			k := newKeyed(t, ratelimit.KeyedConfig{Limit: limit, Burst: 10, MaxKeys: 10})
+			require.True(t, k.AllowN(start, "a", 10))
+			require.True(t, k.AllowN(after(far), "b", 1))
+			require.False(t, k.AllowN(start, "a", 1), "%v, %v ahead", limit, far)
+			require.True(t, k.AllowN(after(far), "a", 10))
+		}
+	}
+}

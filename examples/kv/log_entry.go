@@ -66,8 +66,8 @@ func (e *logEntry) decode(data []byte) (err error) {
 
 // readLogEntry visits the updates of an entry, which refer to data, and returns its time.
 func readLogEntry(data []byte, visit func(update)) (time int64, err error) {
-	if isRelease1Entry(data) {
-		return readRelease1Entry(data, visit)
+	if isFirstLayoutEntry(data) {
+		return readFirstLayoutEntry(data, visit)
 	}
 	number := func() uint64 {
 		n, size := binary.Uvarint(data)

@@ -33,7 +33,7 @@ func FuzzLogEntry(f *testing.F) {
 	f.Add([]byte("\x01\x00\x00\x00\x00\x00\x00\x00\x09\x00\x00\x00\x04\x01\x01\x00\x00"))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		var entry, again logEntry
-		if entry.decode(data) == nil && !isRelease1Entry(data) && entry.Time != 0 {
+		if entry.decode(data) == nil && !isFirstLayoutEntry(data) && entry.Time != 0 {
 			require.NoError(t, again.decode(entry.encode()))
 			require.Equal(t, entry, again)
 		}

@@ -55,7 +55,7 @@ func TestReadGetsLargeMessagesOverANarrowLink(t *testing.T) {
 // One of three replicas is frozen. It keeps its subscription, so a third of the direct requests get
 // no answer. A reader that waits for them for the whole Config.Timeout fails this test.
 // It never runs with nats-server 2.10: docs/jetstream.md#operating
-func TestGuardFollowPassesAFrozenReplicaQuickly(t *testing.T) {
+func TestFollowPassesAFrozenReplicaQuickly(t *testing.T) {
 	inVirtualTime(t, func(t *testing.T, s *server.Server) {
 		const messages = 200
 		direct, frozen := []byte(".DIRECT.GET."), []byte(".FROZEN.GET.")

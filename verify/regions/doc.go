@@ -12,8 +12,8 @@
 //
 // The tests TestDrawnSlow… leave the promise: the uplink of one node becomes too narrow for its load.
 //
-// A seed fixes the cell, but not the timers of the protocol or the order of goroutines. The tests
-// TestGuard… check the opposite cases, which longer timeouts or further services would break.
+// A seed fixes the cell, but not the timers of the protocol or the order of goroutines. The tests in
+// failures_test.go check the opposite cases, which longer timeouts or further services would break.
 //
 // The sockets of transport/sim do not serve here. Their window of 256 KiB carries only 8 Mbit/s at
 // 250 ms, which would hide the windows of the protocols.

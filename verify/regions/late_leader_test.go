@@ -96,7 +96,7 @@ func TestLateLeaderHandsOverToTheSlowerFollower(t *testing.T) {
 
 // The backlog begins with commands that timed out once. A round of the load takes longer than the
 // timeout of a forwarded command, so it would fail under another leader.
-func TestGuardABulkLoadKeepsItsLeaderAfterAnAbandonedBurst(t *testing.T) {
+func TestABulkLoadKeepsItsLeaderAfterAnAbandonedBurst(t *testing.T) {
 	onCell(t, link{20 * ms, 1}, 100_000, func(c *cell) {
 		leader := c.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
 		term := leader.Status().Term
@@ -119,7 +119,7 @@ func TestGuardABulkLoadKeepsItsLeaderAfterAnAbandonedBurst(t *testing.T) {
 }
 
 // The burst fills the link for four seconds. Later commands must not take the link from it.
-func TestGuardABurstOfSmallCommandsKeepsItsShareOfTheLink(t *testing.T) {
+func TestABurstOfSmallCommandsKeepsItsShareOfTheLink(t *testing.T) {
 	onNetwork(t, link{10 * ms, 5}, func(t *testing.T, w *network) {
 		leader := w.raftGroup(raft.Config{StateMachine: fixedResult{}}).nodes[0]
 		results := make(chan error, 100)

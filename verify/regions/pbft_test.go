@@ -159,7 +159,7 @@ func pbftCatchUp(snapshot bool) func(*cell, int) func(context.Context) error {
 
 // The largest messages of another service take half of each link of the primary, so every second
 // batch is late. That is within the promise, however long it lasts.
-func TestGuardPBFTKeepsItsPrimaryBesideALastingLoad(t *testing.T) {
+func TestPBFTKeepsItsPrimaryBesideALastingLoad(t *testing.T) {
 	links, length := []link{{2 * ms, 10}}, time.Minute
 	if *all {
 		links, length = append(links, hardestLink), 5*time.Minute

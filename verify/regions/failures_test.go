@@ -15,7 +15,7 @@ import (
 )
 
 // The connections of the leader hang at their first large write, as with a wrong MTU on its machine.
-func TestGuardALeaderWithStuckEntriesIsReplaced(t *testing.T) {
+func TestALeaderWithStuckEntriesIsReplaced(t *testing.T) {
 	onNetwork(t, link{2 * ms, 100}, func(t *testing.T, w *network) {
 		g := w.raftGroup(raft.Config{StateMachine: fixedResult{}})
 		w.hangIf(func(x write) bool { return x.from == "a" && x.size > 8000 })
@@ -27,7 +27,7 @@ func TestGuardALeaderWithStuckEntriesIsReplaced(t *testing.T) {
 }
 
 // A leader with LeaseReads is cut off in the middle of a large command.
-func TestGuardADeadLeaderIsReplacedAndReadsNothingOld(t *testing.T) {
+func TestADeadLeaderIsReplacedAndReadsNothingOld(t *testing.T) {
 	onNetwork(t, link{2 * ms, 10}, func(t *testing.T, w *network) {
 		g := w.raftGroup(raft.Config{StateMachine: fixedResult{}, LeaseReads: true})
 		_ = within(600*ms, propose(g.nodes[0], 1<<20))
@@ -39,7 +39,7 @@ func TestGuardADeadLeaderIsReplacedAndReadsNothingOld(t *testing.T) {
 }
 
 // A longer default Timeout would pass the sweep, at this price.
-func TestGuardADeadPrimaryIsReplaced(t *testing.T) {
+func TestADeadPrimaryIsReplaced(t *testing.T) {
 	onNetwork(t, link{2 * ms, 100}, func(t *testing.T, w *network) {
 		c := newCell(w, 100)
 		defer c.end()
@@ -50,7 +50,7 @@ func TestGuardADeadPrimaryIsReplaced(t *testing.T) {
 }
 
 // Another group of the Host gets a burst of commands that fills the link for 13 s.
-func TestGuardALeaseOutlastsABurstOfAnotherGroup(t *testing.T) {
+func TestALeaseOutlastsABurstOfAnotherGroup(t *testing.T) {
 	onNetwork(t, link{70 * ms, 10}, func(t *testing.T, w *network) {
 		g := w.raftGroup(raft.Config{StateMachine: fixedResult{}})
 		leases, _ := w.leaseGroup(g)
@@ -65,7 +65,7 @@ func TestGuardALeaseOutlastsABurstOfAnotherGroup(t *testing.T) {
 	})
 }
 
-func TestGuardAnAllowThatListsServicesRefusesNoMember(t *testing.T) {
+func TestAnAllowThatListsServicesRefusesNoMember(t *testing.T) {
 	onNetwork(t, link{70 * ms, 10}, func(t *testing.T, w *network) {
 		w.allow = func(_, service string, _ bool) bool { return service == "raft" }
 		g := w.raftGroup(raft.Config{StateMachine: fixedResult{}})
@@ -90,7 +90,7 @@ func (r *recorder) Receive(service string, h func(string, []byte)) func() {
 }
 
 // Raft logs a body of an unknown version, which shows that the body has passed Allow.
-func TestGuardAnAllowThatProtectsRaftStillDoes(t *testing.T) {
+func TestAnAllowThatProtectsRaftStillDoes(t *testing.T) {
 	onNetwork(t, link{2 * ms, 100}, func(t *testing.T, w *network) {
 		w.allow = func(peer, service string, _ bool) bool { return service != "raft" || slices.Contains(names, peer) }
 		a := &recorder{Transport: w.join("a")}
@@ -109,7 +109,7 @@ func TestGuardAnAllowThatProtectsRaftStillDoes(t *testing.T) {
 	})
 }
 
-func TestGuardIdleGroupsShareTheirHeartbeats(t *testing.T) {
+func TestIdleGroupsShareTheirHeartbeats(t *testing.T) {
 	onNetwork(t, link{2 * ms, 1000}, func(t *testing.T, w *network) {
 		g := w.raftGroup(raft.Config{StateMachine: fixedResult{}})
 		for i := range 100 {
@@ -133,7 +133,7 @@ func TestGuardIdleGroupsShareTheirHeartbeats(t *testing.T) {
 }
 
 // The pings of the sender wait behind its data, so the receiver must speak unasked.
-func TestGuardALongUploadKeepsItsConnection(t *testing.T) {
+func TestALongUploadKeepsItsConnection(t *testing.T) {
 	onNetwork(t, link{70 * ms, 10}, func(t *testing.T, w *network) {
 		a := w.join("a")
 		w.join("b").Serve("s", discard)
@@ -147,7 +147,7 @@ func TestGuardALongUploadKeepsItsConnection(t *testing.T) {
 }
 
 // tcp.Config.KeepAlive promises this also for an idle connection.
-func TestGuardASilentPeerIsNoticed(t *testing.T) {
+func TestASilentPeerIsNoticed(t *testing.T) {
 	for _, use := range []string{"idle", "call", "send"} {
 		t.Run(use, func(t *testing.T) {
 			onNetwork(t, link{70 * ms, 10}, func(t *testing.T, w *network) {
@@ -177,7 +177,7 @@ func TestGuardASilentPeerIsNoticed(t *testing.T) {
 	}
 }
 
-func TestGuardAFirewallThatForgetsIdleConnections(t *testing.T) {
+func TestAFirewallThatForgetsIdleConnections(t *testing.T) {
 	onNetwork(t, link{70 * ms, 10}, func(t *testing.T, w *network) {
 		w.hangIf(func(x write) bool { return x.idle > 10*time.Second })
 		a := w.join("a")

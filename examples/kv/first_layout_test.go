@@ -39,7 +39,7 @@ func TestLogAndSnapshotOfRelease1GiveTheSameState(t *testing.T) {
 }
 
 func TestAppendOfRelease1KeepsItsLimit(t *testing.T) {
-	u := update{Operation: opAppend, Value: []byte("x"), release1: true}
+	u := update{Operation: opAppend, Value: []byte("x"), firstLayout: true}
 	longest, r := u.apply(&item{Value: make([]byte, 60<<10-18)})
 	require.True(t, r.Done)
 	_, r = u.apply(longest)

@@ -13,14 +13,14 @@ import (
 //   - In an ORMap, a dot does not hold one change. It holds an encoded counter with all that the
 //     replica of the dot has counted or merged under the key.
 
-// release1ID is the ID of the parts of a BoundedCounter that were saved without one. It is the
+// firstLayoutID is the ID of the parts of a BoundedCounter that were saved without one. It is the
 // same on all replicas, so their states still merge.
-const release1ID = 1
+const firstLayoutID = 1
 
-// isRelease1Count reports whether the value of a dot is a counter, and not a countChange. No
+// isFirstLayoutCount reports whether the value of a dot is a counter, and not a countChange. No
 // countChange begins like that: one that counts both up and down is combined, so its third number
 // is not 0, and it ends after that number.
-func isRelease1Count(data []byte) bool {
+func isFirstLayoutCount(data []byte) bool {
 	if len(data) < 3 || data[0] != format || data[1] != kindGCounter && data[1] != kindPNCounter {
 		return false
 	}
@@ -28,7 +28,7 @@ func isRelease1Count(data []byte) bool {
 	return size > 0 && (parts == 0 || len(data) > 2+size)
 }
 
-func decodeRelease1Count(r *reader, data []byte) []count {
+func decodeFirstLayoutCount(r *reader, data []byte) []count {
 	var counter counts
 	if err := counter.unmarshalBinary(data, data[1]); err != nil {
 		r.fail(err)
@@ -36,12 +36,12 @@ func decodeRelease1Count(r *reader, data []byte) []count {
 	return counter.parts
 }
 
-// addRelease1Counts adds the counters of dots to their changes.
+// addFirstLayoutCounts adds the counters of dots to their changes.
 //
 // After a Merge inside the map, the count of a replica can be under several dots, and only the
 // highest one counts. So a dot gets the count of its own replica, and of the other counts what
 // exceeds those that were added before.
-func (s *dotCounts) addRelease1Counts(counters map[vclock.Dot][]count) {
+func (s *dotCounts) addFirstLayoutCounts(counters map[vclock.Dot][]count) {
 	added := map[string]count{}
 	for _, own := range []bool{true, false} {
 		for i, v := range s.list {
