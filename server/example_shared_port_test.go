@@ -20,8 +20,25 @@ import (
 
 // A service with one port for its clients and its nodes. A node opens a connection with an HTTP
 // upgrade, as a WebSocket does, and runs its mutual TLS inside. Every client can ask for the upgrade,
-// so do not use Plaintext. Behind a proxy, -advertise and -seeds are the addresses of the proxy; see
-// "Share one port" in docs/deployment.md. The state machine counter is that of the package example.
+// so do not use Plaintext. All nodes need Listener and Dial, so stop them all to move a cluster to one
+// port. The state machine counter is that of the package example.
+//
+// Behind a proxy, each address in -advertise and -seeds must lead to exactly one node, even while that is
+// not ready. The proxy must choose the node by IP address or port, because the seeds are resolved before
+// the dial. This is for nginx, and a node with -listen 127.0.0.1:8080 -advertise 10.0.0.1:80:
+//
+//	server {
+//	    listen 10.0.0.1:80;
+//	    location / {
+//	        proxy_pass http://127.0.0.1:8080;
+//	    }
+//	    location = /parley {
+//	        proxy_pass http://127.0.0.1:8080;
+//	        proxy_http_version 1.1;
+//	        proxy_set_header Upgrade $http_upgrade;
+//	        proxy_set_header Connection upgrade;
+//	    }
+//	}
 //
 // The upgrade adds a round trip to each new connection, which the promise for long and narrow links
 // in docs/guarantees.md does not cover.

@@ -12,8 +12,8 @@ import (
 	"github.com/parley-go/parley/raft"
 )
 
-// This test checks the advice of docs/deployment.md, and logs the figures of its table. Each row covers
-// 20 runs of three nodes. A pause includes connection setup between the followers, and one commit.
+// This test checks the advice of docs/deployment.md, and logs its figures. Each covers 20 runs of three
+// nodes, at 10 Mbit/s without loss. A pause includes connection setup between the followers, and one commit.
 //
 //	SIM_SEEDS=20 go -C verify test ./regions -v -run ElectionOfThree
 func TestElectionOfThreeRoundTripsKeepsTheLeader(t *testing.T) {

@@ -23,7 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// This test follows "Share one port" in docs/deployment.md. Clients and nodes know only the
+// This test follows the example "SharedPort" of server.Config. Clients and nodes know only the
 // addresses of nginx.
 func TestSharedPortRestartsBehindNginx(t *testing.T) {
 	nginx, dir := findNginx(t), buildSharedPortExample(t)
@@ -88,22 +88,21 @@ func buildSharedPortExample(t *testing.T) string {
 	return dir
 }
 
-// writeNginxConfig repeats the block of the manual for each node, and keeps all files of nginx in dir.
+// writeNginxConfig repeats the block of the example for each node, and keeps all files of nginx in dir.
 func writeNginxConfig(t *testing.T, dir string, public, private []string) {
-	page, err := os.ReadFile("../../docs/deployment.md")
+	example, err := os.ReadFile("../../server/example_shared_port_test.go")
 	require.NoError(t, err)
-	block := regexp.MustCompile("(?s)```nginx\n(.*?)```").FindStringSubmatch(string(page))
-	require.NotNil(t, block)
-	const publicInPage, privateInPage = "10.0.0.1:80", "127.0.0.1:8080"
-	require.Contains(t, block[1], publicInPage)
-	require.Contains(t, block[1], privateInPage)
+	block := strings.ReplaceAll(regexp.MustCompile(`(?m)(^//\t.*\n)+`).FindString(string(example)), "//\t", "")
+	const publicInExample, privateInExample = "10.0.0.1:80", "127.0.0.1:8080"
+	require.Contains(t, block, publicInExample)
+	require.Contains(t, block, privateInExample)
 
 	lines := []string{"daemon off; master_process off; pid nginx.pid; error_log stderr crit; events {}", "http { access_log off;"}
 	for _, module := range []string{"client_body", "proxy", "fastcgi", "uwsgi", "scgi"} {
 		lines = append(lines, module+"_temp_path temp;")
 	}
 	for i := range public {
-		lines = append(lines, strings.NewReplacer(publicInPage, public[i], privateInPage, private[i]).Replace(block[1]))
+		lines = append(lines, strings.NewReplacer(publicInExample, public[i], privateInExample, private[i]).Replace(block))
 	}
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "nginx.conf"), []byte(strings.Join(lines, "\n")+"}"), 0o600))
 }
