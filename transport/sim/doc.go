@@ -26,8 +26,8 @@
 //		})
 //	}
 //
-// gRPC, pgx, go-redis and other clients have an option like http.Transport.DialContext. The
-// examples in [docs/simulation.md] use them. Services that use transport.Transport get a
+// gRPC, pgx, go-redis and other clients have an option like http.Transport.DialContext.
+// Services that use transport.Transport get a
 // [Transport], which implements it.
 //
 // # Faults
@@ -70,13 +70,20 @@
 //
 // A goroutine cannot be killed. Everything that a node runs should stop with
 // [Transport.Context], so that a crash stops it. CPU work takes no virtual time. Package os
-// uses the real disk, and time.Now is the same on all nodes.
+// uses the real disk, as bolt and Pebble do, and time.Now is the same on all nodes.
+//
+// Virtual time stands still while a goroutine waits for a sync.Mutex. So a test hangs if it calls a
+// log while it holds a mutex that another goroutine needs.
+//
+// A timer or channel works only in the run that made it. Keep none in a package variable, and do not
+// use a library that pools timers in a parallel test outside of the simulation.
 //
 // A test in a World must not wait for anything outside of it, such as the real network or
 // another process. After a few seconds it panics with the stacks of the goroutines that wait.
 //
 // If a test reads without a lock what a handler wrote, the race detector reports a data race,
 // even if the test slept until the handler had finished. Call [World.Wait] before the read.
+// If Go 1.26 fails with "ThreadSanitizer: CHECK failed" (golang/go#78156), run the test again.
 //
 // In a test binary that imports this package, Go's own resolver looks up names, even outside
 // of a World, as with GODEBUG=netdns=go.
