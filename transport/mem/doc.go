@@ -10,9 +10,6 @@
 //	})
 //	response, err := a.Call(ctx, "b", "greet", nil)
 //
-// To test a service under loss, delays and partitions, use transport/sim. To connect processes,
-// use transport/tcp.
-//
 // # Limits
 //
 // From one node to another, at most 8,192 one-way messages or 32 MiB can wait for the handler,

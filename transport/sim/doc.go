@@ -54,17 +54,15 @@
 //   - [World.SetClock] sets the clock, and [Transport.Now] reads it.
 //   - [World.SetDNS], [World.FailDNS] and [World.Renumber] change names and addresses.
 //
-// Package server/servertest injects all these faults at random for a service on package server.
+// Package server/servertest injects all these faults at random.
 //
 // # What the seed decides
 //
 // The same seed gives the same run, also with the race detector, apart from the exceptions below. If a
 // test fails, its log has the command that reproduces the run. The seed decides what the
 // network does, what [World.Rand] returns, and the random numbers that this library draws by
-// default. It does not decide what Go leaves unspecified: which case of a select runs if
-// several are ready, which of two goroutines runs first if their timers fire at the same
-// instant, and what math/rand and crypto/rand return. [docs/simulation.md] shows how to avoid
-// that. Goroutines of this library can wake at the same instant too, so the number of CPUs can change a run.
+// default. It does not decide what Go leaves unspecified, such as the order of goroutines that wake at
+// the same instant. [docs/simulation.md] lists these exceptions, and how to avoid them.
 //
 // # What to know
 //
