@@ -51,7 +51,7 @@ const otherLibraries = `## Other libraries
 | retry, breaker | failsafe-go | retry has idempotency keys, and breaker keeps a breaker for each key. | failsafe-go composes more policies. |
 | lb | the balancers of gRPC-Go | lb works with net/http as well as in gRPC-Go, and avoids slow backends. | gRPC-Go has xDS. |
 | transport/tcp | gRPC-Go | It takes the names of nodes from their certificates. | gRPC has streams, and exists for other languages. |
-| ring | buraksezer/consistent, serialx/hashring, lafikl/consistent | ring has zones, and plans for moving data. It gives keys other owners, so stored data has to move. | serialx and lafikl change a ring faster, with fewer points for each node. |
+| ring | buraksezer/consistent, serialx/hashring, lafikl/consistent | ring has zones, and plans for moving data. | serialx and lafikl change a ring faster, with fewer points for each node. |
 | pubsub | cskr/pubsub, watermill, NATS JetStream | The bus has wildcards, typed events and a policy for slow subscribers. The durable queue keeps each key in order across retries. | watermill has adapters for many brokers. Consumers of JetStream do not wait for the disk. |
 | crdt | Automerge, Yjs | crdt has native Go types, and their state is small. | Both can edit text. |
 | transport/sim | gosim | It runs with the standard Go toolchain, and with real net/http clients and servers. | gosim simulates the files and clocks of any code, not only those of this library. |
