@@ -37,7 +37,7 @@ func measureBatches(b *testing.B, log durableLog) {
 
 func openAdapter(b *testing.B, overTCP bool) durableLog {
 	_, conn := connectNATS(b, &server.Options{JetStream: true, StoreDir: b.TempDir(), DontListen: !overTCP})
-	broker, err := jetstream.Connect(conn, jetstream.Config{Timeout: time.Minute})
+	broker, err := jetstream.Connect(conn, jetstream.Config{Replicas: 1, Timeout: time.Minute})
 	check(b, err)
 	b.Cleanup(func() { check(b, broker.Close()) })
 	return parleyLog{broker}

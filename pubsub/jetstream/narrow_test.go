@@ -35,7 +35,7 @@ func TestReadGetsLargeMessagesOverANarrowLink(t *testing.T) {
 				const messages = 10
 				fill(t, s, messages, func(int) pubsub.Record { return pubsub.Record{Value: make([]byte, c.size)} })
 				conn := (&link{server: s, roundTrip: 200 * time.Millisecond, bytesPerSecond: c.bytesPerSecond}).dial(t)
-				broker := must(jetstream.Connect(conn, jetstream.Config{}))
+				broker := must(jetstream.Connect(conn, jetstream.Config{Replicas: 1}))
 				defer broker.Close()
 				needed := time.Duration(messages*c.size/c.bytesPerSecond) * time.Second
 				ctx, cancel := context.WithTimeout(t.Context(), 2*needed)
@@ -130,7 +130,7 @@ func TestReadFromTheLeaderOverANarrowLink(t *testing.T) {
 				const messages, searchSteps = 3, 2
 				afterFirst := fillWithoutDirectGet(t, s, messages, c.size)
 				conn := (&link{server: s, roundTrip: 20 * time.Millisecond, bytesPerSecond: c.bytesPerSecond}).dial(t)
-				broker := must(jetstream.Connect(conn, jetstream.Config{}))
+				broker := must(jetstream.Connect(conn, jetstream.Config{Replicas: 1}))
 				defer broker.Close()
 				inBase64 := c.size * 4 / 3
 

@@ -347,7 +347,7 @@ func TestSlowTransferToAReaderIsNotRepeated(t *testing.T) {
 		const messages, size = 12, 300_000
 		fill(t, s, messages, func(int) pubsub.Record { return pubsub.Record{Value: make([]byte, size)} })
 		conn := (&link{server: s, bytesPerSecond: 500_000}).dial(t)
-		broker := must(jetstream.Connect(conn, jetstream.Config{}))
+		broker := must(jetstream.Connect(conn, jetstream.Config{Replicas: 1}))
 		defer broker.Close()
 		for _, err := range broker.Read(t.Context(), "orders", pubsub.Oldest) {
 			require.NoError(t, err)

@@ -42,7 +42,7 @@ func withSite(t *testing.T, test func(*testing.T, *site)) {
 		defer s.stop()
 		conn := must(nats.Connect("", nats.InProcessServer(s), nats.MaxReconnects(-1), nats.ReconnectWait(100*time.Millisecond)))
 		defer conn.Close()
-		s.reader = must(jetstream.Connect(conn, jetstream.Config{APIPrefix: "relay"}))
+		s.reader = must(jetstream.Connect(conn, jetstream.Config{Replicas: 1, APIPrefix: "relay"}))
 		defer s.reader.Close()
 		test(t, s)
 	})
@@ -71,7 +71,7 @@ func (s *site) start() {
 		}
 	}))
 	require.NoError(s.t, conn.Flush())
-	s.conn, s.writer = conn, must(jetstream.Connect(conn, jetstream.Config{}))
+	s.conn, s.writer = conn, must(jetstream.Connect(conn, jetstream.Config{Replicas: 1}))
 	s.server.Store(running)
 }
 
