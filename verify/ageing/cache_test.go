@@ -12,8 +12,6 @@ import (
 	"github.com/parley-go/parley/transport"
 )
 
-// invalidatedKey is for the two members that run during all events.
-
 func valueOfKey(key string) string { return fmt.Sprintf("%1000s", key) }
 
 func cacheFleet(w *world, members func() []string) *fleet[*cache.Cache] {
@@ -23,7 +21,6 @@ func cacheFleet(w *world, members func() []string) *fleet[*cache.Cache] {
 	})
 }
 
-// readNewKeys reads ten keys that no other event has.
 func readNewKeys(ctx context.Context, c *cache.Cache, event int) error {
 	for j := range 10 {
 		key := newName(10*event + j)

@@ -33,7 +33,6 @@ func checkMembers(f *fleet[*gossip.Cluster]) error {
 	return nil
 }
 
-// gossipDeploys lets a member leave, and starts its successor.
 func gossipDeploys(name naming) func(*world) agetest.System {
 	return func(w *world) agetest.System {
 		members := name.after(1)

@@ -26,14 +26,12 @@ var (
 
 func valueOf(i int) string { return newName(i) + strings.Repeat("x", valueSize-len(newName(i))) }
 
-// An overwriter says how to use a type.
 type overwriter[S crdt.State[S]] struct {
 	newState func(replica string) S
 	write    func(s S, i int)
 	check    func(s S, i int) error // checks the state after the event i
 }
 
-// alone returns the row of a type.
 func (o overwriter[S]) alone(grows agetest.Growth) func(*world) agetest.System {
 	return func(*world) agetest.System {
 		state := o.newState(newName(0))

@@ -149,7 +149,6 @@ func statusOf(parts ...admin.Part) []http.Handler {
 	return []http.Handler{must(admin.New(admin.Config{Logger: quiet}, parts...))}
 }
 
-// background runs f until stop is called.
 func background(f func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
