@@ -113,19 +113,11 @@ func overviewOf(sections map[string]string) string {
 	var page strings.Builder
 	page.WriteString(head)
 	fmt.Fprintf(&page, "![The leads of the following table as bars](%s)\n\n%s\n", chartFile, headlineTable(sections))
-	page.WriteString("## Sections\n\nEach page has its method, its machine and its tables.\n\n| Page | Tables |\n|---|---|\n")
+	var links []string
 	for _, name := range slices.Sorted(maps.Keys(sections)) {
-		fmt.Fprintf(&page, "| [%s](%s) | %s |\n", name, sectionFile(name), strings.Join(tableNames(sections[name]), ", "))
+		links = append(links, fmt.Sprintf("[%s](%s)", name, sectionFile(name)))
 	}
+	fmt.Fprintf(&page, "## Sections\n\nEach page has its method, its machine and its tables: %s.\n", strings.Join(links, ", "))
 	fmt.Fprintf(&page, "\n%s\n%s\n%s\n%s", otherComparisons, legend, commands, otherLibraries)
 	return page.String()
-}
-
-func tableNames(section string) (names []string) {
-	generated, _ := splitAppendix(section)
-	for _, table := range strings.Split(generated, tableHead)[1:] {
-		name, _, _ := strings.Cut(table, "\n")
-		names = append(names, name)
-	}
-	return names
 }

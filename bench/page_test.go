@@ -19,7 +19,7 @@ func TestSectionsAreReadAsTheyWereWritten(t *testing.T) {
 	read, err = readSections(overview)
 	require.NoError(t, err)
 	require.Equal(t, sections, read)
-	require.Contains(t, overviewOf(sections), "| [ring](results/ring.md) | Owner |\n")
+	require.Contains(t, overviewOf(sections), ": [raft](results/raft.md), [ring](results/ring.md).\n")
 }
 
 func TestOtherPageAmongTheResultsIsRefused(t *testing.T) {

@@ -30,15 +30,11 @@ func (s section) String() string {
 	return text + s.tables
 }
 
-// splitAppendix separates what the program writes on a page from the rest, which begins with appendixMark.
-func splitAppendix(page string) (generated, appendix string) {
-	generated, _, _ = strings.Cut(page, appendixMark)
-	return generated, page[len(generated):]
-}
-
-// update returns the text of a page with the section. Unless the section is whole, the other tables stay.
+// update returns the text of a page with the section. The appendix stays, and so do the other tables
+// unless the section is whole.
 func (s section) update(page string, whole bool) string {
-	earlier, appendix := splitAppendix(page)
+	earlier, _, _ := strings.Cut(page, appendixMark)
+	appendix := page[len(earlier):]
 	if whole || earlier == "" {
 		return s.withRequestedTablesOf(earlier) + appendix
 	}

@@ -36,9 +36,7 @@ func TestANewRunKeepsTheAppendix(t *testing.T) {
 	})
 	t.Run("some tables", func(t *testing.T) {
 		const facts = separateFacts + "New facts.\n"
-		updated := s.update(page, false)
-		require.Equal(t, "Old method.\n\n## Put\n\n| 3 |\n"+facts+"\n## Get\n\n| 4 |\n"+facts+appendix, updated)
-		require.Equal(t, []string{"Put", "Get"}, tableNames(updated))
+		require.Equal(t, "Old method.\n\n## Put\n\n| 3 |\n"+facts+"\n## Get\n\n| 4 |\n"+facts+appendix, s.update(page, false))
 	})
 	t.Run("some tables of a new page", func(t *testing.T) {
 		require.Equal(t, s.String(), s.update("", false))
