@@ -10,8 +10,8 @@ func IsUTF8(text string) bool { return utf8.ValidString(text) && !strings.Contai
 
 // CleanPEM returns PEM text as editors and shells save it, in the form that package pem reads. It
 // removes byte order marks, also in the middle of joined files, and the zero bytes of UTF-16. It
-// also separates files that were joined without a line end.
+// also converts line ends, and separates files that were joined without one.
 func CleanPEM(text []byte) []byte {
 	clean := strings.NewReplacer("\xef\xbb\xbf", "", "\xff\xfe", "", "\xfe\xff", "", "\x00", "").Replace(string(text))
-	return []byte(strings.ReplaceAll(clean, "----------BEGIN", "-----\n-----BEGIN"))
+	return []byte(strings.NewReplacer("\r\n", "\n", "\r", "\n", "----------BEGIN", "-----\n-----BEGIN").Replace(clean))
 }
