@@ -16,11 +16,17 @@ import (
 // The command parley sends that header, and the page asks for the secret. Choose a long random one,
 // such as that of [crypto/rand.Text]. White space around it is ignored, so the contents of a file will do.
 //
-// If the secret is empty or not UTF-8, Token returns nil, and the handler is read-only.
+// If the secret is empty, Token returns nil, and the handler is read-only. If it is not UTF-8, the
+// function refuses each request.
 func Token(secret string) func(r *http.Request) (user string, err error) {
 	secret = configtext.Trim(secret)
-	if secret == "" || !configtext.IsUTF8(secret) { // the byte order mark of an empty UTF-16 file is no secret
+	if secret == "" {
 		return nil
+	}
+	if !configtext.IsUTF8(secret) { // nil would open the status to everyone
+		return func(*http.Request) (string, error) {
+			return "", errors.New("the token of this node is not UTF-8: save it as UTF-8, and restart the node")
+		}
 	}
 	want := sha256.Sum256([]byte(secret))
 	return func(r *http.Request) (string, error) {

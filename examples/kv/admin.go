@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"fmt"
@@ -12,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/parley-go/parley/admin"
 	"github.com/parley-go/parley/examples/internal/cli"
@@ -53,8 +55,11 @@ func (c serveConfig) listenAdmin(log *slog.Logger) (*adminServer, error) {
 		if err != nil {
 			return nil, fmt.Errorf("-token-file: %w", err)
 		}
+		if !utf8.Valid(token) || bytes.ContainsRune(token, 0) { // ASCII has zero bytes in UTF-16
+			return nil, fmt.Errorf("-token-file: %s is not UTF-8", c.tokenFile)
+		}
 		if authorize = admin.Token(string(token)); authorize == nil {
-			return nil, fmt.Errorf("-token-file: %s is empty or not UTF-8", c.tokenFile)
+			return nil, fmt.Errorf("-token-file: %s is empty", c.tokenFile)
 		}
 	}
 	handler, err := admin.New(admin.Config{Node: c.name, Authorize: authorize, Logger: log, Timeout: max(5*time.Second, 3*c.raft.election)})
