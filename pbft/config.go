@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/ed25519"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/parley-go/parley/internal/validate"
@@ -15,8 +16,8 @@ import (
 type Config struct {
 	// Group must be the same on all members. Only its Clients can be changed, as their comment says.
 	Group Group
-	// Key is the private key of the member that has the name of the Transport. Printing or encoding
-	// a Config shows the key, so log only a copy whose Key is nil.
+	// Key is the private key of the member that has the name of the Transport. Encoders include it,
+	// as does the JSON log of an enclosing struct.
 	Key ed25519.PrivateKey
 	// Transport connects members and clients. Close it after the node.
 	Transport transport.Transport
@@ -49,6 +50,18 @@ type Config struct {
 	// To change them, restart the members one by one. Until two periods after the last restart,
 	// Status may report that the snapshot differs, or that too few members have signed it.
 	CheckpointBatches, CheckpointBytes int
+}
+
+// Format prints c without its Key.
+func (c Config) Format(f fmt.State, verb rune) {
+	fmt.Fprintf(f, fmt.FormatString(f, verb), c.LogValue().Any())
+}
+
+// LogValue returns c without its Key.
+func (c Config) LogValue() slog.Value {
+	type redactedConfig Config
+	c.Key = nil
+	return slog.AnyValue(redactedConfig(c))
 }
 
 func (c *Config) validateAndSetDefaults(s *signer) error {

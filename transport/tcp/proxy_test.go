@@ -96,7 +96,6 @@ func (p *proxy) freeze() {
 	p.forward = make(chan struct{})
 }
 
-// closeConns closes all current connections.
 func (p *proxy) closeConns() {
 	p.mu.Lock()
 	defer p.mu.Unlock()

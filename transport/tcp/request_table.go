@@ -70,7 +70,6 @@ func (t *requestTable) shrinkCollisions() {
 // smallCollisions is the size of a map of collisions that is not worth replacing.
 const smallCollisions = 64
 
-// contexts returns the contexts of all requests.
 func (t *requestTable) contexts() (contexts []*requestContext) {
 	for _, r := range t.slots {
 		if r != nil {
