@@ -10,6 +10,7 @@ import (
 )
 
 // A primary with asynchronous replicas is a group with one voter and some learners.
+// There is no automatic failover.
 func Example_primaryWithReplicas() {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -55,6 +56,7 @@ func Example_primaryWithReplicas() {
 	}
 
 	// The primary is lost. A forced promotion loses the writes that the replica lacks.
+	// The old primary does not notice, so keep it stopped.
 	check(b.Close())
 	must(raft.Recover(configs["c"].Storage, raft.Membership{Voters: []string{"c"}}))
 	c, state := start("c")
