@@ -1,4 +1,4 @@
-// Command pictures draws the pictures of docs/concepts.md, and writes them to docs/pictures:
+// Command pictures draws the pictures of the manual, and writes them to docs/pictures:
 //
 //	go -C verify run ./pictures
 //

@@ -19,7 +19,7 @@ func TestPicturesShowTheirRuns(t *testing.T) {
 			require.NoError(t, err)
 			require.NoError(t, xml.Unmarshal(saved, new(struct{})))
 			require.Equal(t, string(saved), p.render(t),
-				"The run has changed. If that is intended, run go -C verify run ./pictures, and check the text of docs/concepts.md.")
+				"The run has changed. If that is intended, run go -C verify run ./pictures, and check the text around the picture.")
 		})
 	}
 }
@@ -28,9 +28,13 @@ func TestEveryPictureIsDrawnAndShown(t *testing.T) {
 	files, err := os.ReadDir(filepath.Join("..", folder))
 	require.NoError(t, err)
 	require.Len(t, files, len(pictures))
-	page, err := os.ReadFile("../../docs/concepts.md")
-	require.NoError(t, err)
+	var pages []byte
+	for _, name := range []string{"concepts.md", "overload.md", "resilience.md"} {
+		page, err := os.ReadFile(filepath.Join("../../docs", name))
+		require.NoError(t, err)
+		pages = append(pages, page...)
+	}
 	for _, p := range pictures {
-		require.Contains(t, string(page), "(pictures/"+p.file+")")
+		require.Contains(t, string(pages), "(pictures/"+p.file+")")
 	}
 }
