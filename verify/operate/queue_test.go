@@ -48,7 +48,7 @@ func TestQueueGroupsAreOperated(t *testing.T) {
 	c.await(0, "Redelivered 1", "parley queue redeliver mail send -addr $a")
 	c.awaitHandled("bad-two")
 
-	// Skip, repeat and delete.
+	// The commands move and delete, which only the help describes.
 	c.run(0, "get 2 messages from offset 3", "parley queue move mail send 3 -yes -addr $a")
 	c.awaitHandled("bad-two bad-three four")
 	c.run(0, "", "parley queue move mail send 1h -yes -addr $a")
