@@ -74,7 +74,7 @@ func postHook(client *http.Client, urls map[string]string) pubsub.Handler {
 		}
 		req.Header.Set("Content-Type", "application/json")
 		req.Header.Set("Webhook-Id", m.Headers["parley.id"])
-		return retry.CheckResponse(client.Do(req)) // 429 and 503 wait for Retry-After, and 410 makes a dead letter
+		return retry.CheckResponse(client.Do(req)) // 429 and 503 wait for Retry-After. Most 4xx make dead letters.
 	}
 }
 
