@@ -5,6 +5,9 @@ import "time"
 // Introduce pings a node once, unless it is a member, and does not wait for the answer. The cluster
 // uses the address only while it knows no other, and only if Config.Addresses is set.
 func (c *Cluster) Introduce(name, address string) {
+	if c.ctx.Err() != nil || name == c.config.Transport.Local() {
+		return
+	}
 	if c.config.Addresses != nil {
 		c.config.Addresses.addIntroduced(name, address)
 	}
