@@ -9,7 +9,7 @@ import (
 // maxErrorText is the most bytes of a handler's error that are sent.
 const maxErrorText = 4 << 10
 
-// It cuts the text off at maxBody, which must have room for any code.
+// encodeError cuts the text off at maxBody, which must have room for any code.
 func encodeError(e *transport.RemoteError, maxBody int) (s status, body []byte) {
 	s = statusError
 	if e.Code != "" {
