@@ -39,6 +39,10 @@ var proposers = []struct {
 // the limit. The callers and the forwarding of packets share the processors with the servers. Their time
 // counts in the time beside a rate, and brings such a lead closer to 1.
 //
+// With 1,024 callers at 2 ms, a profile gives the callers and gRPC two thirds of the processor time on the leader,
+// and half on a follower. The code of Parley has a tenth and a fifth. The p99 of those rows depends on whether a large
+// snapshot falls into the cell, because all three nodes encode theirs at the same time.
+//
 // A run starts one cluster for each column and round trip. The columns take turns in each row, while the other
 // cluster idles. A cell warms up for a second, and until twice as many calls have ended as it has callers.
 // Parley opens its sessions in that time. The cell then measures for 3 s. In this table a call fails after 5 s,
