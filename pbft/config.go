@@ -52,7 +52,7 @@ type Config struct {
 	CheckpointBatches, CheckpointBytes int
 }
 
-// Format prints c without its Key.
+// Format prints c without its Key, except in an unexported field.
 func (c Config) Format(f fmt.State, verb rune) {
 	fmt.Fprintf(f, fmt.FormatString(f, verb), c.LogValue().Any())
 }
