@@ -58,7 +58,7 @@ func plainWithRetries(budget retry.BudgetConfig) recipe {
 
 func roundRobinOfGRPC() []grpc.DialOption {
 	redial := grpc.ConnectParams{Backoff: backoff.DefaultConfig, MinConnectTimeout: 20 * time.Second}
-	redial.Backoff.MaxDelay = time.Second // as in the snippets
+	redial.Backoff.MaxDelay = time.Second // as in grpclb
 	return []grpc.DialOption{
 		grpc.WithConnectParams(redial),
 		grpc.WithDefaultServiceConfig(`{"loadBalancingConfig": [{"round_robin": {}}]}`),
