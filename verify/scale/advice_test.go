@@ -25,7 +25,7 @@ func (n noisyService) outage(backends int) cell {
 	}
 }
 
-// The comments of breaker.Config name these settings: docs/known-faults.md#quick-failures-shut-out-a-working-service
+// With a higher Consecutive and ProbeInterval, a breaker loses few calls after an outage.
 func TestBreakerSettingsForLongCallsWithQuickErrors(t *testing.T) {
 	for _, n := range noisyServices {
 		t.Run(fmt.Sprintf("%+v", n), func(t *testing.T) {
@@ -36,7 +36,7 @@ func TestBreakerSettingsForLongCallsWithQuickErrors(t *testing.T) {
 	}
 }
 
-// The comment of lb.EjectionConfig.Consecutive names these settings: docs/known-faults.md#quick-failures-shut-out-a-working-service
+// With SuccessRateDrop in place of Consecutive, quick errors rarely eject a healthy backend.
 func TestEjectionSettingsForLongCallsWithQuickErrors(t *testing.T) {
 	for _, n := range noisyServices {
 		t.Run(fmt.Sprintf("%+v", n), func(t *testing.T) {
