@@ -15,6 +15,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/nats-io/nats.go"
@@ -165,7 +166,9 @@ func (p *progress) firstUnsettled(ctx context.Context, consumers map[string]*js.
 func (p *progress) importLetters(ctx context.Context, c *js.ConsumerInfo) (map[uint64]group.Message, error) {
 	latest, isRedelivered := map[uint64]group.Message{}, map[uint64]bool{}
 	err := p.scan(ctx, &p.letters, 1, p.info.State.LastSeq+1, func(r record) error {
-		if r.subject == p.subject("journal") {
+		// A NATS server keeps the files of a deleted stream if it is still removing those of an earlier one
+		// with that name. The next group then finds them in its stream, under another ID.
+		if r.subject == p.subject("journal") || !strings.HasPrefix(r.subject, p.subject()+".") {
 			return nil
 		}
 		e, err := p.readLetter(ctx, r.sequence)
