@@ -11,6 +11,7 @@ import (
 
 	filesystem "github.com/parley-go/parley/internal/disk"
 	hardware "github.com/parley-go/parley/internal/machine"
+	"github.com/parley-go/parley/internal/testkit/faultdisk"
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/retry"
 	"github.com/parley-go/parley/transport/sim"
@@ -81,7 +82,7 @@ func TestPubsubDisk(t *testing.T) {
 // machineWithDisk returns a machine whose disk has a size, and reports what is free. The nodes of the
 // simulator have no such setting.
 func machineWithDisk(seed uint64, capacity int64) hardware.Machine {
-	d := newFaultDisk(seed)
+	d := faultdisk.New(seed)
 	d.SetCapacity(capacity)
 	space := func(string) (filesystem.Space, error) {
 		return filesystem.Space{Free: capacity - d.Used(), Total: capacity}, nil

@@ -1,7 +1,0 @@
-//go:build at_474f0b2
-
-package behaviour
-
-import "github.com/parley-go/parley/internal/faultdisk"
-
-var newFaultDisk = faultdisk.New
