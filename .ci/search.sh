@@ -1,11 +1,5 @@
 # The steps of .ci/run that take hours. The GitHub workflow runs each of them as a job of its own.
 
-# All long searches. The step seeds comes last, because new seeds are the most likely to fail.
-step_search() {
-	local name
-	for name in behaviour platforms-all mutants long ageing seeds; do run_step $name; done
-}
-
 # The race detector, other systems and processors, and the newest Go, beyond the default steps.
 step_platforms-all() {
 	need gcc gcc libc6-dev

@@ -18,7 +18,7 @@ jobs:
       fail-fast: false
       matrix:
         include: # the default steps of .ci/run and those of rest, as its step workflow checks
-          - { name: source, steps: platforms vet lint workflow api tidy vet-peers }
+          - { name: source, steps: tidy platforms vet lint workflow api vet-peers }
           - { name: race detector, steps: race }
           - { name: library, steps: format golden test sync-delay newest-go 32bit windows fuzz bench }
           - { name: real processes, steps: verify examples data upgrade }
