@@ -1,5 +1,3 @@
-//go:build !at_474f0b2
-
 package pubsub_test
 
 import (
