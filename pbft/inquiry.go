@@ -35,7 +35,6 @@ func encodePeerCall(kind peerCallKind, body []byte) []byte {
 }
 
 // An inquiry asks whether a member votes, and which of some requests it lacks. It is never a bulk body.
-// A member of v0.17.0 sends an empty one after its start, and sends no further peerCall without a reply.
 type inquiry struct {
 	decided uint64    // the last batch of the sender
 	offers  []request // without operations and signatures

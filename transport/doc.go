@@ -74,7 +74,7 @@
 //     of one service behind those of another. Otherwise, on a slow link, raft and pbft replace their
 //     leader, and gossip joins late.
 //  7. Do not shed the calls of a protocol in a Serve interceptor. Quorum and raft take such an error for
-//     a failure of the node. A quorum node of v0.17.0 then fails its writes until its next round of repair.
+//     a failure of the node.
 //  8. Give a wrapper the method Unwrap() Transport. The check of service names, the discovery of
 //     gossip and the simulator need it to find the Transport inside.
 //

@@ -40,7 +40,7 @@ const maxLead = 1000
 // maxTimerLag is how long commands wait for the timer of another node, in milliseconds.
 const maxTimerLag = 100
 
-// stateVersion is raft.Config.Version. Beside a node with a lower one, v0.17.0 adds the time to an idle log.
+// stateVersion is raft.Config.Version. GroupVersion reports it, so it must never fall.
 const stateVersion = 1
 
 // now returns the estimated time of the log. It never goes back.

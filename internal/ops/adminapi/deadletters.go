@@ -8,7 +8,7 @@ import (
 )
 
 // A DeadLetterRequest selects dead letters of a group. It is a type of its own, so that the other routes of
-// a queue refuse a key as an unknown field. A node of v0.17.0 refuses it on all routes.
+// a queue refuse a key as an unknown field.
 type DeadLetterRequest struct {
 	QueueRequest
 	// Key or KeyBase64 selects the messages with that key. The empty key selects those without one.
