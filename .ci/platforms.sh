@@ -103,7 +103,7 @@ not_under_wine=(
 )
 
 can_run_wine() {
-	[ "$(uname -m)" = x86_64 ] || { echo "SKIPPED: the tests under Wine need an amd64 processor"; return 1; }
+	[ "$(uname -m)" = x86_64 ] || { skip "the tests under Wine need an amd64 processor"; return 1; }
 }
 
 # windows_go ARGUMENT... is the go command for Windows, with the toolchain that the overlay names.

@@ -8,7 +8,7 @@ touch "$results"
 # It succeeds even if the step fails. Never call it in a condition, or before && or ||: there, bash
 # ignores set -e, so that only the last command of a step could fail it.
 run_step() {
-	local name=$1 result=passed seconds processor TIMEFORMAT='%0R %P'
+	local name=$1 skip_mark=$work/skipped-$1 result=passed seconds processor TIMEFORMAT='%0R %P'
 	shift
 	printf '\n=== %s\n' "$name"
 	set +e
@@ -16,6 +16,7 @@ run_step() {
 	(time until_first_failure "${@:-step_$name}" 2>&3) 3>&2 2>"$work/time-$name"
 	[ $? = 0 ] || result=FAILED
 	set -e
+	if [ $result = passed ] && [ -f "$skip_mark" ]; then result=skipped; fi
 	read -r seconds processor < <(tail -n 1 "$work/time-$name") || true # a killed step has no time
 	print_row "$name" "$result" "$seconds" "${processor%[.,]*}%" >>"$results"
 	echo "--- $name: $result after $seconds s"
@@ -26,9 +27,16 @@ until_first_failure() (
 	"$@"
 )
 
+# skip REASON says that the running step leaves out all or a part of its work. Unless the step fails,
+# its result is "skipped".
+skip() {
+	echo "SKIPPED: $1"
+	[ -z "${skip_mark:-}" ] || touch "$skip_mark"
+}
+
 print_row() { printf '%-18s %-7s %7s %10s\n' "$@"; }
 
-failed_steps() { awk '$2 != "passed" { print $1 }' "$results" | paste -sd ' '; }
+failed_steps() { awk '$2 != "passed" && $2 != "skipped" { print $1 }' "$results" | paste -sd ' '; }
 
 # end_run prints the table, and exits with 1 if a step has failed.
 end_run() {
