@@ -47,6 +47,8 @@ func TestParseRetryAfter(t *testing.T) {
 		"Mon, 01 Jan 0001 00:00:00 GMT":      0,
 		"Sunday, 01-Mar-26 12:01:00 GMT":     time.Minute, // RFC 850
 		"Sun Mar  1 12:01:00 2026":           time.Minute, // asctime
+		"Sun, 01 Mar 2026 12:01:00 UTC":      time.Minute, // time.RFC1123
+		"Sun, 01 Mar 2026 12:01:00 CST":      invalid,     // several zones have this name
 		"Sun, 32 Mar 2026 12:01:00 GMT":      invalid,
 	} {
 		wait, ok := parseRetryAfter(field, "", noon)
@@ -61,6 +63,9 @@ func TestParseRetryAfter(t *testing.T) {
 
 func TestParseRetryAfterUsesTheClockOfTheServer(t *testing.T) {
 	wait, ok := parseRetryAfter(httpDate(noon.Add(time.Minute)), httpDate(noon), noon.Add(-1000*time.Hour))
+	require.True(t, ok)
+	require.Equal(t, time.Minute, wait)
+	wait, ok = parseRetryAfter(noon.Add(time.Minute).Format(time.RFC1123), noon.Format(time.RFC1123), noon.Add(time.Hour))
 	require.True(t, ok)
 	require.Equal(t, time.Minute, wait)
 	wait, ok = parseRetryAfter(httpDate(noon.Add(time.Minute)), "garbage", noon)
