@@ -5,22 +5,24 @@ import (
 	"context"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/parley-go/parley/transport"
 )
 
-// backlogPerConn is how many calls for each connection may run or wait before new claims are held back.
+// backlogPerConn is how many calls for each connection may run or wait before claims and polls are held back.
 const backlogPerConn = 4
 
 // A backlog holds new claims back while the Store is behind. Each claim leads to two calls of Replace,
 // so in a flood their queue would otherwise grow until the responses of handlers are lost.
+//
+// The polls of Wait stand in the same line, because they share a pool with the claims. Otherwise hundreds
+// of polls would compete with a few admitted claims for each free connection.
 type backlog struct {
 	limit int64
 
 	mu    sync.Mutex
-	calls int64     // of Claim and Replace
-	held  list.List // a channel for each claim that is held back, the oldest first
+	calls int64     // of Claim and Replace, and polls
+	held  list.List // a channel for each call that is held back, the oldest first
 }
 
 // add counts a call that never waits. The caller must call done.
@@ -30,8 +32,7 @@ func (b *backlog) add() {
 	b.calls++
 }
 
-// addWhenShort counts a call once the backlog is below its limit. Unless it fails, the caller must call
-// done. It leaves a quarter of the time for the statement, because a deadline in it closes its connection.
+// addWhenShort counts a call once the backlog is below its limit. Unless it fails, the caller must call done.
 func (b *backlog) addWhenShort(ctx context.Context) error {
 	b.mu.Lock()
 	if b.calls < b.limit {
@@ -43,11 +44,6 @@ func (b *backlog) addWhenShort(ctx context.Context) error {
 	place := b.held.PushBack(admitted)
 	b.mu.Unlock()
 
-	if deadline, ok := ctx.Deadline(); ok {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, time.Until(deadline)/4*3)
-		defer cancel()
-	}
 	select {
 	case <-admitted:
 		return nil
@@ -64,7 +60,7 @@ func (b *backlog) addWhenShort(ctx context.Context) error {
 	}
 }
 
-// done ends a call, and admits the oldest claim if there is room.
+// done ends a call, and admits the oldest one that is held back if there is room.
 func (b *backlog) done() {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -67,3 +67,56 @@ func TestBusyCallersTakeTurns(t *testing.T) {
 		require.Zero(t, store.backlog.calls)
 	})
 }
+
+// startWaiting lets requests wait for a key whose value never changes, until the returned function is called.
+func startWaiting(t *testing.T, store *Store, requests int) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var waiting sync.WaitGroup
+	for range requests {
+		waiting.Go(func() { assert.ErrorIs(t, store.Wait(ctx, "key", nil), context.Canceled) })
+	}
+	time.Sleep(time.Second)
+	return func() {
+		cancel()
+		waiting.Wait()
+		require.Zero(t, store.backlog.calls)
+	}
+}
+
+// The four connections can answer 400 statements a second. The waiting requests alone would send 2,000.
+func TestWaitingRequestsLeaveRoomForNewKeys(t *testing.T) {
+	withFakeServer(t, func(t *testing.T, server *fakeServer, store *Store) {
+		const seconds, perSecond = 5, 100
+		server.writes = true
+		defer startWaiting(t, store, 400)()
+		var failed atomic.Int64
+		var clients sync.WaitGroup
+		for range seconds * perSecond {
+			clients.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), callTimeout)
+				defer cancel()
+				if _, err := store.Claim(ctx, "new", []byte("claim"), time.Hour); err != nil {
+					failed.Add(1)
+				}
+			})
+			time.Sleep(time.Second / perSecond)
+		}
+		clients.Wait()
+		require.Zero(t, failed.Load())
+	})
+}
+
+// A Deduplicator takes an error before the deadline for an outage of the Store.
+func TestWaitKeepsItsTurnUntilItsDeadline(t *testing.T) {
+	withFakeServer(t, func(t *testing.T, _ *fakeServer, store *Store) {
+		defer startWaiting(t, store, 200)()
+		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+		defer cancel()
+		require.ErrorIs(t, store.Wait(ctx, "key", nil), context.DeadlineExceeded)
+		require.Error(t, ctx.Err())
+
+		began := time.Now()
+		require.NoError(t, store.Wait(t.Context(), "key", []byte("another value")))
+		require.Less(t, time.Since(began), time.Second)
+	})
+}
