@@ -27,6 +27,7 @@ func warnOfUnseenResponse(ctx context.Context) {
 	alreadyWarned := warnedOfUnseenResponse.Swap(true)
 	if !alreadyWarned {
 		slog.WarnContext(ctx, "retry: a Deduplicator in gin or echo has seen no response, so a repeated request gets status 409: "+
-			"attach it with parleygin or parleyecho, before any middleware that writes the responses for errors (see docs/routers.md)")
+			"attach it with parleygin or parleyecho, before any middleware that writes the responses for errors, "+
+			"and call c.Status for an empty response in gin (see docs/routers.md)")
 	}
 }
