@@ -46,6 +46,10 @@ func TestUnknownOutcomeRunsAgainOnlyIfKeepAllowsIt(t *testing.T) {
 		"late silence":         func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
 		"late 500":             func(w http.ResponseWriter, r *http.Request) { <-r.Context().Done(); w.WriteHeader(500) },
 		"late 503":             func(w http.ResponseWriter, r *http.Request) { <-r.Context().Done(); w.WriteHeader(503) },
+		"late Retry-After without a status": func(w http.ResponseWriter, r *http.Request) {
+			<-r.Context().Done()
+			w.Header().Set("Retry-After", "5")
+		},
 		"timeout inside": http.TimeoutHandler(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 			time.Sleep(3 * time.Second)
 		}), time.Second, "").ServeHTTP,
