@@ -52,6 +52,14 @@ func overHTTP(client *http.Client) caller {
 // A tally counts the calls that began in one phase. It is complete after load.finish.
 type tally struct{ calls, succeeded atomic.Int64 }
 
+// add counts a call that has ended.
+func (t *tally) add(err error) {
+	t.calls.Add(1)
+	if err == nil {
+		t.succeeded.Add(1)
+	}
+}
+
 func (t *tally) percent() float64 { return 100 * float64(t.succeeded.Load()) / float64(t.calls.Load()) }
 
 // A load begins calls at random times, in random processes, whether or not earlier ones have ended.
@@ -96,12 +104,7 @@ func (l *load) beginAny(counts *tally) {
 		r = write
 	}
 	send := l.callers[l.random.IntN(len(l.callers))]
-	l.begin(func() {
-		counts.calls.Add(1)
-		if send(r) == nil {
-			counts.succeeded.Add(1)
-		}
-	})
+	l.begin(func() { counts.add(send(r)) })
 }
 
 // begin reuses goroutines, because growing their stacks would take much of the time.
