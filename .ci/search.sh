@@ -56,7 +56,7 @@ search_seeds() {
 # Guided fuzzing, complete enumerations, large sizes, and many faults of real processes.
 step_long() {
 	FUZZ_GUIDED=1 FUZZRUNS=${FUZZRUNS:-200000} step_fuzz
-	with_more_memory go -C verify test -count=1 -timeout 1h ./stack -all
+	with_more_memory go -C verify test -count=1 -timeout 1h ./stack -all -scenarios 2000
 	go -C verify test -count=1 -timeout 2h ./scale -all
 	with_more_memory go -C verify test -count=1 -timeout 2h ./recovery -grid
 	with_more_memory go -C verify test -count=1 -timeout 1h ./partitions -all

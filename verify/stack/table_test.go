@@ -27,6 +27,12 @@
 // Both use the defaults of lb, breaker and retry.Budget, with busy and with quiet clients. No cell may stay
 // down: one that is over 5 points below round robin soon after the trouble must have caught up 40 s later.
 // The flag -seed gives other calls.
+//
+// Fixed cells miss what lies between them. So TestBalancerRecoversWhereRoundRobinDoes is a sweep: it draws the
+// servers, the clients, the load, the timeout and one trouble at random, for a Balancer without breakers. It
+// runs 40 scenarios by default. This command runs 2,000 others in about two minutes:
+//
+//	go test ./stack -v -run 'Recovers.*RoundRobin|StaysDown' -scenarios 2000 -seed 700001
 package stack
 
 import (
