@@ -143,4 +143,3 @@ func (s scenario) end() time.Duration {
 	}
 	return s.recoveredAt() + max(30*time.Second, time.Duration(2000/(s.load*s.capacity())*1e9))
 }
-
