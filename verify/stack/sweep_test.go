@@ -43,19 +43,20 @@ func sweep(t *testing.T, policy, other lb.Policy) (down []scenario) {
 	return down
 }
 
-// oneDownIn bounds how many scenarios of a long sweep may stay down. A short sweep may have none. With retries,
-// or with a timeout of about two calls, a busy service can stay down under any policy:
-// bench/results/lb.md#recovery-from-an-overload
-const oneDownIn = 250
-
+// A few scenarios of a long sweep may stay down, and none of a short one. With retries, or with a timeout of
+// about two calls, a busy service can stay down under any policy: bench/results/lb.md#recovery-from-an-overload
 func TestBalancerRecoversWhereRoundRobinDoes(t *testing.T) {
-	for _, policy := range []lb.Policy{lb.LatencyAware{}, lb.RoundRobin{}} {
+	for _, test := range []struct {
+		policy    lb.Policy
+		oneDownIn uint64
+	}{{lb.LatencyAware{}, 500}, {lb.RoundRobin{}, 250}} {
+		policy := test.policy
 		t.Run(policy.String(), func(t *testing.T) {
 			down := sweep(t, policy, nil)
 			for _, s := range down {
 				t.Logf("%.0f%% succeed, and %.0f%% with plain round robin: %v", s.run(policy).after, s.run(nil).after, s)
 			}
-			assert.LessOrEqual(t, uint64(len(down)), *scenarios/oneDownIn, "scenarios that stay down")
+			assert.LessOrEqual(t, uint64(len(down)), *scenarios/test.oneDownIn, "scenarios that stay down")
 		})
 	}
 }
