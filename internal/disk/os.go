@@ -77,8 +77,13 @@ func (OS) Remove(name string) error { return remove(name) }
 // SyncDir syncs the names in a directory.
 func (OS) SyncDir(dir string) error { return syncDir(dir) }
 
-// Lock takes a lock.
-func (OS) Lock(name string) (io.Closer, error) { return lock(name) }
+// Lock takes a lock, unless [RefuseLocalLock] returns an error.
+func (OS) Lock(name string) (io.Closer, error) {
+	if err := RefuseLocalLock(name); err != nil {
+		return nil, err
+	}
+	return lock(name)
+}
 
 type file struct{ *os.File }
 

@@ -2,6 +2,7 @@ package disk
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"syscall"
 )
@@ -13,6 +14,16 @@ func datasync(f *os.File) error {
 
 func allocate(f *os.File, from, to int64) error {
 	return retry("fallocate", f, func(fd int) error { return syscall.Fallocate(fd, 0, from, to-from) })
+}
+
+// deviceOf returns the device of a file as MAJOR:MINOR. ok is false if the file cannot be found.
+func deviceOf(name string) (device string, ok bool) {
+	var stat syscall.Stat_t
+	if syscall.Stat(name, &stat) != nil {
+		return "", false
+	}
+	// From its lowest bit, the number has 8 bits of the minor, the 12 of the major, and the other 12 of the minor.
+	return fmt.Sprintf("%d:%d", stat.Dev>>8&0xfff, stat.Dev&0xff|stat.Dev>>12&0xfff00), true
 }
 
 func retry(op string, f *os.File, call func(fd int) error) error {
