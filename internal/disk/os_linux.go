@@ -16,8 +16,8 @@ func allocate(f *os.File, from, to int64) error {
 	return retry("fallocate", f, func(fd int) error { return syscall.Fallocate(fd, 0, from, to-from) })
 }
 
-// deviceOf returns the device of a file as MAJOR:MINOR. ok is false if the file cannot be found.
-func deviceOf(name string) (device string, ok bool) {
+// DeviceOf returns the device of a file as MAJOR:MINOR. ok is false if the file cannot be found.
+func DeviceOf(name string) (device string, ok bool) {
 	var stat syscall.Stat_t
 	if syscall.Stat(name, &stat) != nil {
 		return "", false
