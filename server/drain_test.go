@@ -70,7 +70,7 @@ func TestClientsAreAskedToReconnectDuringTheDrainDelay(t *testing.T) {
 	})
 }
 
-// A program with its own server, for HTTPS or gRPC, runs that as a task and answers probes with Health.
+// A program with its own server, such as one for gRPC, runs that as a task and answers probes with Health.
 func TestTasksEndAfterTheDrainDelay(t *testing.T) {
 	for _, row := range []struct {
 		name  string
@@ -143,4 +143,17 @@ func logOfStop(t *testing.T, drainDelay time.Duration, stop func(t *testing.T, s
 	_, ofStop, hasStopped := strings.Cut(log.String(), "server: stopping")
 	require.True(t, hasStopped)
 	return ofStop
+}
+
+func TestTheErrorForAnOpenStreamNamesDrain(t *testing.T) {
+	simulateProbes(t, oneNode, func(t *testing.T, p *probed) {
+		p.servers["a"].Serve(":80", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			w.(http.Flusher).Flush()
+			<-r.Context().Done()
+		}))
+		stream, err := p.client.Get("http://a/")
+		require.NoError(t, err)
+		defer stream.Body.Close()
+		require.ErrorContains(t, p.servers["a"].Close(), "still running after 10s: end streams in the method Drain(reason string)")
+	})
 }

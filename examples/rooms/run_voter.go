@@ -36,8 +36,8 @@ func runVoter(ctx context.Context, args []string) error {
 	if err != nil {
 		return errors.Join(err, s.Close())
 	}
-	s.Serve(*httpAddress, nil) // answers /healthz and /readyz
 	s.Serve(*adminAddress, page)
+	s.Serve(*httpAddress, nil) // answers /healthz and /readyz
 	return s.Run(ctx)
 }
 
