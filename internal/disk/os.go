@@ -80,7 +80,7 @@ func (OS) SyncDir(dir string) error { return syncDir(dir) }
 // Lock takes a lock, unless [RefuseLocalLock] returns an error.
 func (OS) Lock(name string) (io.Closer, error) {
 	if err := RefuseLocalLock(name); err != nil {
-		return nil, err
+		return nil, &os.PathError{Op: "lock", Path: name, Err: err}
 	}
 	return lock(name)
 }
