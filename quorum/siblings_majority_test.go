@@ -27,11 +27,11 @@ func (c *world) requireValue(via string, i int) {
 }
 
 // writeDuring writes one key after another while f runs. Each write must succeed. It returns their number.
-func (c *world) writeDuring(via string, f func()) (written int) {
-	store := c.carts[via]
+func (c *world) writeDuring(via string, f func()) int {
+	store, written := c.carts[via], 0
 	ctx, stop := context.WithCancel(context.Background())
 	var writer sync.WaitGroup
-	defer writer.Wait()
+	defer writer.Wait() // also if f fails the test
 	defer stop()
 	writer.Go(func() {
 		for ; ctx.Err() == nil; written++ {
@@ -40,7 +40,9 @@ func (c *world) writeDuring(via string, f func()) (written int) {
 		}
 	})
 	f()
-	return // written is final only after the deferred wait
+	stop()
+	writer.Wait()
+	return written
 }
 
 func TestAPartitionAndALostDiskLoseNoWriteWithoutAW(t *testing.T) {
