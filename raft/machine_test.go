@@ -82,6 +82,57 @@ func TestMachineAppliesACommandOfASessionOnce(t *testing.T) {
 	require.Equal(t, "pspp", string(state.journal))
 }
 
+// A documentMachine answers each command with a result of the largest size that a session keeps.
+type documentMachine struct {
+	journalMachine
+	batches int
+}
+
+func (d *documentMachine) Apply(commands []Command) error {
+	d.batches++
+	for i := range commands {
+		d.journal = append(d.journal, commands[i].Data...)
+		commands[i].Result = make([]byte, MaxSessionBytes)
+	}
+	return nil
+}
+
+// applyShortSessions applies the entries of sessions that each have one command, in batches of a size.
+func applyShortSessions(t *testing.T, count, batchSize int) (*machine, *documentMachine) {
+	var entries []Entry
+	for range count {
+		command := sessions.Command{Session: uint64(len(entries) + 1), Seq: 1, Lowest: 1, Data: []byte("s")}
+		entries = append(entries, entryOfSession(sessions.Command{Opens: true}), entryOfSession(command))
+	}
+	state := &documentMachine{}
+	m := &machine{config: &Config{StateMachine: state}, sessions: sessions.NewTable(MaxSessions)}
+	for first := 0; first < len(entries); first += batchSize {
+		applyEntries(t, m, uint64(first+1), entries[first:min(first+batchSize, len(entries))]...)
+	}
+	return m, state
+}
+
+func TestMachinesDropTheSameResultsWhateverTheirBatches(t *testing.T) {
+	const count = sessions.MaxTableBytes/MaxSessionBytes + 20
+	single, state := applyShortSessions(t, count, 1)
+	want := single.sessions.Append(nil)
+	require.Less(t, len(want), sessions.MaxTableBytes+2*MaxSessionBytes)
+	for _, batchSize := range []int{7, 2 * count} {
+		m, _ := applyShortSessions(t, count, batchSize)
+		require.True(t, bytes.Equal(want, m.sessions.Append(nil)), "batches of %d", batchSize)
+	}
+
+	late := entryOfSession(sessions.Command{Session: 1, Seq: 1, Lowest: 1, Data: []byte("s")})
+	require.Equal(t, []string{ErrResultDropped.Error()}, applyEntries(t, single, 2*count+1, late))
+	require.Len(t, state.journal, count, "the late repeat is not applied")
+}
+
+// Each call of Apply can cost a durable state machine a sync.
+func TestOpeningsSplitNoBatchWhileTheResultsFit(t *testing.T) {
+	_, state := applyShortSessions(t, 100, 200)
+	require.Equal(t, 1, state.batches)
+}
+
 func TestMachineSkipsWhatADurableStateHas(t *testing.T) {
 	m, state := newJournalMachine(nil)
 	m.durable.applied = 1

@@ -212,6 +212,60 @@ func TestTableWithTooManyResults(t *testing.T) {
 	require.Equal(t, ResultDropped, v)
 }
 
+// addFullSession opens a session whose first command has a result of the largest size.
+func addFullSession(table *Table, id uint64) {
+	table.Open(id)
+	table.Begin(&Command{Session: id, Seq: 1, Lowest: 1})
+	table.Finish(id, 1, make([]byte, MaxSessionBytes))
+}
+
+func TestOpenDropsTheResultsOfTheLeastRecentlyUsedSessions(t *testing.T) {
+	const fitting = MaxTableBytes / MaxSessionBytes
+	table := NewTable(MaxSessions)
+	repeat := func(id uint64) State {
+		state, _ := table.Begin(&Command{Session: id, Seq: 1, Lowest: 1})
+		return state
+	}
+	for id := range uint64(fitting + 1) {
+		addFullSession(table, id+1)
+	}
+	require.Equal(t, Applied, repeat(1), "only an opening drops results")
+	stored := table.Append(nil)
+	table = NewTable(MaxSessions)
+	require.NoError(t, table.Decode(stored))
+
+	table.Open(1000)
+	require.Equal(t, ResultDropped, repeat(2))
+	require.Equal(t, Applied, repeat(1))
+	require.Equal(t, Applied, repeat(3))
+	require.Equal(t, MaxTableBytes, table.size)
+}
+
+func TestSizeOfATableIsThatOfItsResults(t *testing.T) {
+	rnd, table := rand.New(rand.NewPCG(1, 2)), NewTable(4)
+	ids := []uint64{1}
+	table.Open(1)
+	for index := uint64(2); index < 2000; index++ {
+		if rnd.IntN(20) == 0 {
+			table.Open(index)
+			ids = append(ids, index)
+		} else if s := table.sessions[ids[max(0, len(ids)-1-rnd.IntN(4))]]; s != nil {
+			c := Command{Session: s.id, Lowest: s.lowest + rnd.Uint64N(2)}
+			c.Seq = c.Lowest + rnd.Uint64N(8)
+			if state, _ := table.Begin(&c); state == New {
+				table.Finish(c.Session, c.Seq, make([]byte, rnd.IntN(MaxSessionBytes/2)))
+			}
+		}
+		size := 0
+		for s := table.oldest; s != nil; s = s.next {
+			for _, r := range s.results {
+				size += len(r.result)
+			}
+		}
+		require.Equal(t, size, table.size, "after %d", index)
+	}
+}
+
 func FuzzSessionTable(f *testing.F) {
 	m := model{table: NewTable(3)}
 	f.Add(m.table.Append(nil))
