@@ -6,10 +6,14 @@ import (
 	"log/slog"
 	"runtime/debug"
 	"time"
+	"unicode/utf8"
 )
 
 // failureLogPause is the least time between two records of one kind that a call of Every logs.
 const failureLogPause = time.Minute
+
+// maxFailure is the number of characters of a job's error that the log and the status show.
+const maxFailure = 1024
 
 // A jobRunner runs the job of one call of Once or Every, and counts and logs its failures.
 // One goroutine uses it.
@@ -48,6 +52,7 @@ func (r *jobRunner) call(ctx context.Context, slot time.Time, token Token) (fini
 }
 
 func (r *jobRunner) fail(log *failureLog, text string, slot time.Time, err error, more ...slog.Attr) {
+	err = shortenError(err)
 	r.failedSlot, r.failure = slot, fmt.Sprint(err)
 	r.leases.failedJobs.Add(1)
 	now := time.Now()
@@ -61,4 +66,13 @@ func (r *jobRunner) fail(log *failureLog, text string, slot time.Time, err error
 	}
 	r.leases.log.Add(slog.LevelError, text, append(attrs, more...)...)
 	*log = failureLog{next: now.Add(failureLogPause)}
+}
+
+// shortenError returns err, or only the beginning of its text if that exceeds maxFailure.
+func shortenError(err error) error {
+	text := fmt.Sprint(err)
+	if utf8.RuneCountInString(text) <= maxFailure {
+		return err
+	}
+	return fmt.Errorf("%.*s… (%d bytes in all)", maxFailure, text, len(text))
 }

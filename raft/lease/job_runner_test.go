@@ -2,10 +2,12 @@ package lease
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
@@ -96,6 +98,30 @@ func TestFailedSlotIsListedUntilALaterOneFinishes(t *testing.T) {
 				}
 				time.Sleep(testPeriod)
 				require.Empty(t, w.of("a").Stats().Failing)
+			})
+		})
+	}
+}
+
+func TestLongErrorOfAJobIsCutInTheLogAndTheStatus(t *testing.T) {
+	long := errors.New(strings.Repeat("é", 1<<16))
+	for name, job := range map[string]Job{
+		"error": func(context.Context, time.Time, Token) error { return long },
+		"panic": func(context.Context, time.Time, Token) error { panic(long) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			log := logtest.CaptureDefault(t)
+			simulate(t, sim.Config{}, func(t *testing.T, w *world) {
+				_, err := w.of("a").Once(background, "once", time.Now(), job)
+				require.ErrorContains(t, err, long.Error(), "the caller gets all of it")
+				defer w.every(testPeriod, job, "a")()
+				time.Sleep(2 * testPeriod)
+				reason := w.of("a").Stats().Failing[0].Reason
+				kept, rest, _ := strings.Cut(reason, "…")
+				require.Equal(t, maxFailure, utf8.RuneCountInString(kept))
+				require.Regexp(t, `^ \(131\d{3} bytes in all\)$`, rest)
+				require.Contains(t, text(log), reason)
+				require.NotContains(t, text(log), strings.Repeat("é", maxFailure+1))
 			})
 		})
 	}

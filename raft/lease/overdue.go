@@ -26,7 +26,7 @@ type OverdueJob struct {
 type FailingJob struct {
 	Name string
 	Slot time.Time
-	// Reason is the text of the error or of the panic.
+	// Reason is the text of the error or of the panic. As in the log, it is cut after 1,024 characters.
 	Reason string
 }
 
