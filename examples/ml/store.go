@@ -50,8 +50,7 @@ func (s *store) load(context.Context, none) (checkpoint, error) {
 }
 
 // save refuses a coordinator that was paused and does not know of its successor. The token is part
-// of the checkpoint, so this also works after a restart of the store. If the coordinators lose their
-// leases' log, their tokens begin again, and save refuses them: see lease.Token.
+// of the checkpoint, so this also works after a restart of the store.
 func (s *store) save(ctx context.Context, c checkpoint) (none, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -10,6 +10,7 @@ func FuzzCommand(f *testing.F) {
 	for _, c := range []command{
 		{kind: openSession, node: "a"},
 		{kind: beginEpoch},
+		{kind: beginFirstEpoch, offset: 1},
 		{kind: enableFormat, format: format2},
 		{kind: finishSlot, name: "x", slot: 1},
 		{kind: withdrawSlot, name: "x", slot: 2, now: 1},
@@ -44,6 +45,9 @@ func FuzzSnapshot(f *testing.F) {
 	s.apply(4, &command{kind: finishSlot, name: "x", slot: 1})
 	f.Add(s.appendSnapshot(nil))
 	s.apply(5, &command{kind: enableFormat, format: format3})
+	f.Add(s.appendSnapshot(nil))
+	s.apply(6, &command{kind: enableFormat, format: format4})
+	s.apply(7, &command{kind: beginFirstEpoch, offset: 1000})
 	f.Add(s.appendSnapshot(nil))
 	f.Fuzz(func(t *testing.T, input []byte) {
 		if s, err := decodeSnapshot(input); err == nil {

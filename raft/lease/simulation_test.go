@@ -108,8 +108,14 @@ func runSimulation(s *sim.World) *history {
 	w.clock = func(now func() moment) func() moment {
 		return clockAtSpeed([]float64{8.0 / 9, 1, 9.0 / 8}[clocks.IntN(3)], now)
 	}
-	for _, name := range group {
-		w.start(s.Join(name))
+	if s.Rand("founder").IntN(4) == 0 {
+		for _, t := range w.foundOldGroup() {
+			w.start(t)
+		}
+	} else {
+		for _, name := range group {
+			w.start(s.Join(name))
+		}
 	}
 	ctx, cancel := context.WithCancel(background)
 	var users sync.WaitGroup

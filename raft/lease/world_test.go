@@ -71,6 +71,42 @@ func simulate(t *testing.T, config sim.Config, f func(t *testing.T, w *world)) {
 	})
 }
 
+// simulateOldGroup is like simulate, for a group that v0.18.0 has founded. That has format 1, and no offset.
+func simulateOldGroup(t *testing.T, config sim.Config, f func(t *testing.T, w *world)) {
+	t.Helper()
+	sim.Run(t, config, func(s *sim.World) {
+		w := newWorld(s)
+		for _, t := range w.foundOldGroup() {
+			w.start(t)
+		}
+		defer w.stopAll()
+		f(s.T(), w)
+	})
+}
+
+// foundOldGroup gives the nodes of the group a log with an epoch of format 1.
+func (w *world) foundOldGroup() (transports []*sim.Transport) {
+	var nodes []*raft.Node
+	for _, name := range group {
+		t := w.Join(name)
+		w.disks[name] = &disk{MemoryStorage: raft.NewMemoryStorage(), rand: w.Rand("disk", name), delay: w.diskDelay}
+		node, err := raft.Start(raft.Config{
+			Transport: t, Group: groupName, Storage: w.disks[name], Voters: group, StateMachine: &member{state: newState()},
+		})
+		require.NoError(w.T(), err)
+		defer node.Close()
+		transports, nodes = append(transports, t), append(nodes, node)
+	}
+	for { // the network may lose an attempt
+		ctx, cancel := context.WithTimeout(background, testTTL)
+		_, err := nodes[0].Propose(ctx, (&command{kind: beginEpoch}).append(nil))
+		cancel()
+		if err == nil {
+			return transports
+		}
+	}
+}
+
 func newWorld(s *sim.World) *world {
 	return &world{
 		World: s, ttl: testTTL, voters: group, clock: func(now func() moment) func() moment { return now },

@@ -119,8 +119,7 @@ func testMoveFromEtcd(t *testing.T, f fixture) {
 	const revision = 250_000
 	pgtest.Exec(t, f.url, `INSERT INTO orders VALUES ('42', 'new', $1)`, revision)
 	earlier, later, _ := takeOver(t, nil)
-	require.ErrorIs(t, f.writeOrder(t.Context(), later, "42", "without a base"), errFenced)
-	requireFencing(t, f, withBase(earlier), withBase(later))
+	requireFencing(t, f, earlier, later)
 	require.ErrorIs(t, f.writeOrder(t.Context(), revision+1, "42", "under etcd"), errFenced)
 }
 
@@ -132,8 +131,7 @@ func testTwoRestores(t *testing.T, f fixture) {
 	requireFencing(t, f, earlier, later)
 
 	earlier, later, _ = takeOver(t, bytes.NewReader(backup))
-	require.ErrorIs(t, f.writeOrder(t.Context(), earlier, "42", "without a base"), errFenced)
-	requireFencing(t, f, withBase(earlier), withBase(later))
+	requireFencing(t, f, earlier, later)
 }
 
 // The fence goes back with its row.

@@ -32,7 +32,3 @@ func (db database) writeOrder(ctx context.Context, token lease.Token, id, state 
 	}
 	return err
 }
-
-const base = 1 << 50 // above every fence in your data
-
-func withBase(token lease.Token) lease.Token { return base + token }
