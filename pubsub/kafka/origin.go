@@ -28,6 +28,14 @@ const (
 	originLength  = len(originVersion) + 64
 )
 
+const lineBreaks = "\n\r"
+
+// These translate between binary digits and line breaks.
+var (
+	toLineBreaks   = strings.NewReplacer("0", "\n", "1", "\r")
+	fromLineBreaks = strings.NewReplacer("\n", "0", "\r", "1")
+)
+
 func newOrigin(clusterID string, topicID [16]byte) origin {
 	if clusterID == "" || topicID == [16]byte{} {
 		return origin{}
@@ -41,17 +49,13 @@ func (o origin) suffix() string {
 	if o == (origin{}) {
 		return ""
 	}
-	bits := fmt.Appendf(make([]byte, 0, originLength), "%s%032b%032b", originVersion, o.cluster, o.topic)
-	for i, bit := range bits {
-		bits[i] = "\n\r"[bit-'0']
-	}
-	return string(bits)
+	return toLineBreaks.Replace(fmt.Sprintf("%s%032b%032b", originVersion, o.cluster, o.topic))
 }
 
 // parseOrigin returns the origin in the metadata of a commit, or the zero value.
 func parseOrigin(metadata string) origin {
-	suffix := metadata[len(strings.TrimRight(metadata, "\n\r")):]
-	bits, isKnown := strings.CutPrefix(strings.NewReplacer("\n", "0", "\r", "1").Replace(suffix), originVersion)
+	suffix := metadata[len(strings.TrimRight(metadata, lineBreaks)):]
+	bits, isKnown := strings.CutPrefix(fromLineBreaks.Replace(suffix), originVersion)
 	n, err := strconv.ParseUint(bits, 2, 64)
 	if !strings.HasPrefix(metadata, metadataPrefix) || len(suffix) != originLength || !isKnown || err != nil {
 		return origin{}
