@@ -47,20 +47,27 @@ func Example_webhooks() {
 		panic(err)
 	}
 	defer log.Close()
-	if _, err := log.Append(ctx, "hooks", "acme", []byte(`{"invoice":"paid"}`), pubsub.ID("event-17")); err != nil {
+	if err := queueHook(ctx, log, "acme", "event-17", []byte(`{"invoice":"paid"}`)); err != nil {
 		panic(err)
 	}
 	send := postHook(http.DefaultClient, map[string]string{"acme": receiver.URL})
 	if err := deliverHooks(ctx, log, send); err != nil {
 		panic(err)
 	}
-	// Output: event-17: {"invoice":"paid"}
+	// Output: acme/event-17: {"invoice":"paid"}
 }
 
 // hookLogConfig keeps receivers that are gone from reaching MaxDeadLetters, up to about three dead letters
 // a second.
 func hookLogConfig() pubsub.LogConfig {
 	return pubsub.LogConfig{MaxAge: 7 * 24 * time.Hour, MaxDeadLetterAge: 72 * time.Hour}
+}
+
+// queueHook stores an event for one receiver, and is safe to repeat. The ID has the receiver, because one
+// event can go to several.
+func queueHook(ctx context.Context, log pubsub.Broker, receiver, event string, body []byte) error {
+	_, err := log.Append(ctx, "hooks", receiver, body, pubsub.ID(receiver+"/"+event))
+	return err
 }
 
 // postHook returns a handler that sends a message to the URL of its key.
