@@ -172,6 +172,10 @@ func (g *storedGroup) purgeBefore(ctx context.Context, filter string, sequence u
 
 // DeleteGroup deletes the progress and the dead letters of a group. After ErrUnavailable a
 // part of the group may be left, so call DeleteGroup again.
+//
+// Stop its consumers first, because the data of a stream can come back as [Broker.DeleteTopic] describes.
+// The next group ignores that data, but it counts against Config.GroupMaxBytes. So that group can report
+// DeadLettersFull without a dead letter, until you delete it again.
 func (b *Broker) DeleteGroup(ctx context.Context, topic, group string) (err error) {
 	defer addCause(ctx, &err)
 	g, err := b.loadGroupWith(ctx, topic, group, b.streamSettings)

@@ -82,6 +82,11 @@ func (b *Broker) ListTopics(ctx context.Context) (topics []pubsub.Topic, err err
 // DeleteTopic deletes a topic with its messages and groups. It deletes nothing if another program
 // or a newer release has made one of their streams. After ErrUnavailable a part may be left, so call
 // DeleteTopic again.
+//
+// Stop the producers and consumers first, so that they do not create the topic again. nats-server removes
+// the files of a stream in the background. If a stream with that name is created and deleted again
+// meanwhile, the server keeps its messages and reports success. The next topic with that name then
+// delivers them, until you delete it again.
 func (b *Broker) DeleteTopic(ctx context.Context, topic string) (err error) {
 	defer addCause(ctx, &err)
 	if err := pubsub.CheckName("topic", topic); err != nil {
