@@ -18,8 +18,8 @@ func OrSparseDefault(logger *slog.Logger) *slog.Logger {
 	return slog.New(sparse{OrDefault(nil).Handler(), new(messages)})
 }
 
-// Private marks an error that may quote the data or the secrets of a user. Only a logger that the
-// user has set gets it.
+// Private marks the error of a handler of a pubsub.Group, which may quote the data or the secrets of a
+// user. Only a logger that the user has set gets it.
 func Private(err error) slog.LogValuer { return private{err} }
 
 type private struct{ error }
@@ -40,7 +40,7 @@ func (s sparse) Handle(ctx context.Context, r slog.Record) error {
 	public := slog.NewRecord(r.Time, r.Level, r.Message, r.PC)
 	for a := range r.Attrs {
 		if _, isPrivate := a.Value.Any().(private); isPrivate {
-			a.Value = slog.StringValue("hidden, because it may quote private data: set a Logger to see it")
+			a.Value = slog.StringValue("hidden, because it may quote private data: set Group.Logger to see it")
 		}
 		public.AddAttrs(a)
 	}
