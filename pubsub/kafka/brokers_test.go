@@ -11,11 +11,13 @@ import (
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -32,6 +34,7 @@ var brokers = flag.String("brokers", "", "the `addresses` of a Kafka without TLS
 func TestBrokers(t *testing.T) {
 	t.Run("restart", func(t *testing.T) { withTopics(t, checkRestart) })
 	t.Run("Fair", func(t *testing.T) { withTopics(t, checkFair) })
+	t.Run("added partition", func(t *testing.T) { withTopics(t, checkAddedPartition) })
 }
 
 // withTopics creates two topics and a group whose names begin with parley-test, and deletes them.
@@ -173,4 +176,43 @@ func checkFair(t *testing.T, name string, opts ...kgo.Opt) {
 	}, opts...)
 	require.ErrorIs(t, err, context.Canceled)
 	require.ElementsMatch(t, numbers(0, records), handled)
+}
+
+// checkAddedPartition gives the second consumer a later Since. The new partition must begin at the first one.
+func checkAddedPartition(t *testing.T, name string, opts ...kgo.Opt) {
+	const added = 4
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	begin := time.Now().Add(-time.Hour)
+	minute := func(n int) time.Time { return begin.Add(time.Duration(n) * time.Minute) }
+	// produce stores records whose numbers are their times. A broker may not know a new partition at once.
+	produce := func(partition int32, minutes ...int) {
+		for _, n := range minutes {
+			require.EventuallyWithT(t, func(c *assert.CollectT) {
+				client := newClient(t, append(slices.Clip(opts), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
+				defer client.Close()
+				record := &kgo.Record{Topic: name, Partition: partition, Key: []byte("key"), Value: []byte(strconv.Itoa(n)), Timestamp: minute(n)}
+				assert.NoError(c, client.ProduceSync(ctx, record).FirstErr())
+			}, time.Minute, 100*time.Millisecond)
+		}
+	}
+	consume := func(since, last int) (handled []int) {
+		ctx, stop := context.WithCancel(ctx)
+		defer stop()
+		group := pubsub.Group{Name: name, Start: pubsub.Since(minute(since)), Grace: time.Second}
+		err := Consume(ctx, name, group, func(_ context.Context, m pubsub.Message) error {
+			if handled = append(handled, numberOf(m)); numberOf(m) == last {
+				stop()
+			}
+			return nil
+		}, opts...)
+		require.ErrorIs(t, err, context.Canceled)
+		require.NotErrorIs(t, err, errNotCommitted)
+		return handled
+	}
+	produce(0, 1, 11)
+	require.Equal(t, []int{11}, consume(10, 11))
+	setPartitions(t, newClient(t, opts...), name, added+1)
+	produce(added, 2, 12, 21)
+	require.Equal(t, []int{12, 21}, consume(20, 21))
 }

@@ -278,7 +278,7 @@ func TestALargeCommitIsSplit(t *testing.T) {
 		for id := range int32(partitions) {
 			all.parts = append(all.parts, commitPart{partition: &partition{id: id}, checkpoint: full})
 		}
-		m := &member{settings: settings{Group: pubsub.Group{Name: groupName}, topic: topic}, client: c.client(), topicID: c.TopicInfo(topic).TopicID}
+		m := &member{start: newGroupStart(pubsub.Oldest), settings: settings{Group: pubsub.Group{Name: groupName}, topic: topic}, client: c.client(), topicID: c.TopicInfo(topic).TopicID}
 		require.NoError(t, m.sendCommit(t.Context(), all, -1))
 		require.Len(t, c.GroupInfo(groupName).Commits[topic], partitions)
 	})
