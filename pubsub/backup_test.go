@@ -190,7 +190,20 @@ func TestBackupOutlastsChangesOfWhatItHasNotCopied(t *testing.T) {
 			f.consumeBriefly(Group{}, succeed)
 			return err
 		},
-		"a move": func(f *fixture) error { return f.MoveGroup(f.t.Context(), "t", "g", Offset(100)) },
+		"a move":                    func(f *fixture) error { return f.MoveGroup(f.t.Context(), "t", "g", Offset(100)) },
+		"the deletion of the topic": func(f *fixture) error { return f.DeleteTopic(f.t.Context(), "t") },
+		"the deletion of the group": func(f *fixture) error { return f.DeleteGroup(f.t.Context(), "t", "g") },
+		"another topic of that name": func(f *fixture) error {
+			err := f.DeleteTopic(f.t.Context(), "t")
+			f.add(30, "another")
+			f.consumeBriefly(Group{}, failWith(errPoison))
+			return err
+		},
+		"another group of that name": func(f *fixture) error {
+			err := f.DeleteGroup(f.t.Context(), "t", "g")
+			f.consumeBriefly(Group{}, failWith(errPoison))
+			return err
+		},
 		"compaction": func(f *fixture) error {
 			f.addMany(300, "k")
 			f.consumeBriefly(Group{}, succeed)
@@ -240,10 +253,12 @@ func TestBackupFailsLoudly(t *testing.T) {
 			f.add(30, "")
 			d.refuse.Store(false)
 		}, "too many open files"},
-		"the topic is replaced": {func(f *fixture, _ *countingDisk) {
+		"the Log closes after a deletion": {func(f *fixture, d *countingDisk) {
 			require.NoError(f.t, f.DeleteTopic(f.t.Context(), "t"))
-			f.add(10, "")
-		}, "deleted before it was copied"},
+			require.Positive(f.t, d.open.Load())
+			require.NoError(f.t, f.Close())
+			require.Zero(f.t, d.open.Load(), "the files are free while the writer still blocks")
+		}, ErrClosed.Error()},
 		"the Log closes": {func(f *fixture, _ *countingDisk) {
 			f.add(30, "")
 			require.NoError(f.t, f.Close())
@@ -294,20 +309,6 @@ func TestCancelledBackupFreesItsFilesWhileItsWriterBlocks(t *testing.T) {
 		}}), context.Canceled)
 		require.NoError(t, f.Close())
 		require.Equal(t, ErrClosed, f.Backup(t.Context(), io.Discard))
-	})
-}
-
-func TestDeletionOfAGroupFailsABackupOnlyIfItHasDeadLetters(t *testing.T) {
-	withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {
-		deleteGroup := func() { require.NoError(t, f.DeleteGroup(t.Context(), "t", "g")) }
-		f.add(3, "")
-		f.consumeBriefly(Group{}, succeed)
-		backup, err := f.backupDuring(deleteGroup)
-		require.NoError(t, err)
-		require.Zero(t, restored(t, backup).status().Unsettled())
-		f.consumeBriefly(Group{}, failWith(errPoison))
-		_, err = f.backupDuring(deleteGroup)
-		require.ErrorContains(t, err, "deleted before it was copied")
 	})
 }
 
