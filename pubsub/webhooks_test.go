@@ -9,8 +9,6 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/parley-go/parley/pubsub"
 )
 
 // hookReceivers runs the code of Example_webhooks. Only the receiver "faulty" can fail.
@@ -55,7 +53,7 @@ func (h *hookReceivers) addEvents() {
 		id := fmt.Sprint(len(h.appended))
 		h.appended = append(h.appended, id)
 		for _, key := range []string{"faulty", "healthy"} {
-			must(h.log.Append(context.Background(), "hooks", key, nil, pubsub.ID(key+id)))
+			require.NoError(h.T(), queueHook(context.Background(), h.log, key, id, nil))
 		}
 	}
 }
@@ -71,7 +69,7 @@ func (h *hookReceivers) requireAllInOrder(receiver string) {
 	h.T().Helper()
 	var want []string
 	for _, id := range h.appended {
-		want = append(want, receiver+id)
+		want = append(want, receiver+"/"+id)
 	}
 	require.Equal(h.T(), want, h.accepted[receiver])
 }

@@ -6,9 +6,11 @@ import (
 	"time"
 
 	"github.com/nats-io/nats-server/v2/server"
+	js "github.com/nats-io/nats.go/jetstream"
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/pubsub"
+	"github.com/parley-go/parley/pubsub/jetstream"
 )
 
 func TestRepeatedBatchKeepsTheOrderOfItsKey(t *testing.T) {
@@ -56,5 +58,15 @@ func TestOnlyARepeatedKeyWithAnIDCostsARoundTrip(t *testing.T) {
 			must(broker.AppendBatch(t.Context(), "orders", records))
 			require.EqualValues(t, c.roundTrips, time.Since(start)/roundTrip, name)
 		}
+	})
+}
+
+// During a migration, a plain NATS client has published the event that the new producer repeats.
+func TestRepeatOfAPlainNATSMessageSucceedsWithAnyKey(t *testing.T) {
+	inVirtualTime(t, func(t *testing.T, s *server.Server) {
+		broker := (&link{server: s}).connect(t, jetstream.Config{Partitions: 1})
+		appendMany(t, broker, 1, nil)
+		must(operatorOf(t, s).Publish(t.Context(), "parley.topic.orders.0", nil, js.WithMsgID("event-17")))
+		require.EqualValues(t, 2, must(broker.Append(t.Context(), "orders", "acme", nil, pubsub.ID("event-17"))))
 	})
 }

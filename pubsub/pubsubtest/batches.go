@@ -7,6 +7,7 @@ func batchTests() []test {
 		{"KeepsTheOrder", batchKeepsTheOrder},
 		{"InvalidRecordStoresNothing", invalidRecordStoresNothing},
 		{"IsSafeToRepeatWithIDs", batchIsSafeToRepeatWithIDs},
+		{"BatchEndsAtAnIDWithAnotherKey", batchEndsAtAnIDWithAnotherKey},
 	}
 }
 
@@ -59,5 +60,26 @@ func batchIsSafeToRepeatWithIDs(f *fixture) {
 		offsets, err := as[pubsub.BatchAppender](f).AppendBatch(f.ctx, topic, []pubsub.Record{with("a"), with("b"), {}, with("a"), with("c")})
 		f.must(err)
 		equal(f, "offsets", offsets, want)
+	}
+}
+
+func batchEndsAtAnIDWithAnotherKey(f *fixture) {
+	if !f.config.Extended {
+		f.Skip("Config.Extended is not set")
+	}
+	with := func(key, id string) pubsub.Record {
+		return pubsub.Record{Key: key, Headers: []pubsub.Header{pubsub.ID(id)}}
+	}
+	for range 2 { // the original is in the batch, and then in the topic
+		offsets, err := as[pubsub.BatchAppender](f).AppendBatch(f.ctx, topic, []pubsub.Record{with("a", "1"), with("b", "2"), with("c", "1"), with("d", "3")})
+		f.wantError("AppendBatch", err, pubsub.ErrInvalid)
+		stored := f.read(nil)
+		if len(offsets) > min(len(stored), 2) {
+			f.Fatalf("AppendBatch has returned the offsets %d, and the topic has %d messages", offsets, len(stored))
+		}
+		for i, offset := range offsets {
+			equal(f, "offset", offset, stored[i].Offset)
+			equal(f, "Key", stored[i].Key, "ab"[i:i+1])
+		}
 	}
 }
