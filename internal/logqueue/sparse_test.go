@@ -36,6 +36,7 @@ func TestOnlyTheLoggerOfTheUserGetsAPrivateError(t *testing.T) {
 	}
 	require.Len(t, log.Lines(), 1)
 	require.NotContains(t, log.Lines()[0], "hunter2")
+	require.Contains(t, log.Lines()[0], "Group.Logger")
 	require.Contains(t, own.String(), `"error":"hunter2"`)
 }
 
