@@ -196,7 +196,7 @@ func handOver(ctx context.Context, group *raft.Node, to string) error {
 	return nil
 }
 
-// checkPlaced keeps the status page from calling a node ready before its shards have begun. The library leaves
+// checkPlaced keeps a node unready, on its page and for the probes, until its shards have begun. The library leaves
 // a new group out, but an operator must not stop a node that a shard needs for its first start.
 func (n *node) checkPlaced(context.Context) error {
 	l := n.layout.Load()
