@@ -7,6 +7,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/verify/internal/pgtest"
 )
 
@@ -49,11 +50,19 @@ func TestOutboxLosesNoEventAfterAFailover(t *testing.T) {
 		p.pay(t, 1, 210)
 		require.Equal(t, 210, p.producer.debited(t))
 	})
-	t.Run("serial numbers lose events", func(t *testing.T) {
-		later := byNumber.pay(t, 111, 210)
-		byNumber.deliver(t)
-		booked := byNumber.bookings(t, later)
-		t.Logf("%d of 100 new events are lost", 100-booked)
+	t.Run("serial numbers hold up or lose events", func(t *testing.T) {
+		p := byNumber
+		later := p.pay(t, 111, 210)
+		var err error
+		for found := true; found && err == nil; {
+			found, err = p.relayBatch(p.producer.database, t.Context(), p.log)
+		}
+		if err != nil { // a number that is reused for the same account is dropped instead
+			require.ErrorIs(t, err, pubsub.ErrInvalid)
+		}
+		p.consume(t, "ledger")
+		booked := p.bookings(t, later)
+		t.Logf("%d of 100 new events are not booked: %v", 100-booked, err)
 		require.LessOrEqual(t, booked, 33, "a sequence logs only 32 numbers in advance")
 	})
 	t.Run("a new group repairs the ledger", func(t *testing.T) {

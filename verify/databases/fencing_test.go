@@ -7,6 +7,7 @@ import (
 	"io"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/stretchr/testify/require"
@@ -28,9 +29,11 @@ func TestRowsRefuseAnEarlierHolder(t *testing.T) {
 }
 
 // takeOver starts a group from a backup, which may be nil. A holder is cut off, and another gets
-// its lease. takeOver returns their tokens, and a backup from before both.
-func takeOver(t *testing.T, from io.Reader) (earlier, later lease.Token, backup []byte) {
+// its lease. takeOver returns their tokens, and a backup from before both. Each call has a clock of its
+// own that begins at the same time, so a later group must start after a delay.
+func takeOver(t *testing.T, delay time.Duration, from io.Reader) (earlier, later lease.Token, backup []byte) {
 	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(delay)
 		network := mem.NewNetwork()
 		voter, err := network.Join("voter")
 		require.NoError(t, err)
@@ -82,7 +85,7 @@ func requireFencing(t *testing.T, f fixture, earlier, later lease.Token) {
 
 func testPause(t *testing.T, f fixture) {
 	pgtest.Exec(t, f.url, `INSERT INTO orders VALUES ('42', 'new')`)
-	earlier, later, _ := takeOver(t, nil)
+	earlier, later, _ := takeOver(t, 0, nil)
 	requireFencing(t, f, earlier, later)
 }
 
@@ -118,26 +121,26 @@ func testOtherRows(t *testing.T, f fixture) {
 func testMoveFromEtcd(t *testing.T, f fixture) {
 	const revision = 250_000
 	pgtest.Exec(t, f.url, `INSERT INTO orders VALUES ('42', 'new', $1)`, revision)
-	earlier, later, _ := takeOver(t, nil)
+	earlier, later, _ := takeOver(t, 0, nil)
 	requireFencing(t, f, earlier, later)
 	require.ErrorIs(t, f.writeOrder(t.Context(), revision+1, "42", "under etcd"), errFenced)
 }
 
 func testTwoRestores(t *testing.T, f fixture) {
 	pgtest.Exec(t, f.url, `INSERT INTO orders VALUES ('42', 'new')`)
-	earlier, later, backup := takeOver(t, nil)
+	earlier, later, backup := takeOver(t, 0, nil)
 	requireFencing(t, f, earlier, later)
-	earlier, later, _ = takeOver(t, bytes.NewReader(backup))
+	earlier, later, _ = takeOver(t, time.Minute, bytes.NewReader(backup))
 	requireFencing(t, f, earlier, later)
 
-	earlier, later, _ = takeOver(t, bytes.NewReader(backup))
+	earlier, later, _ = takeOver(t, 2*time.Minute, bytes.NewReader(backup))
 	requireFencing(t, f, earlier, later)
 }
 
 // The fence goes back with its row.
 func testRestoredRow(t *testing.T, f fixture) {
 	pgtest.Exec(t, f.url, `INSERT INTO orders VALUES ('42', 'new'); CREATE TABLE backup AS TABLE orders`)
-	earlier, later, _ := takeOver(t, nil)
+	earlier, later, _ := takeOver(t, 0, nil)
 	requireFencing(t, f, earlier, later)
 	pgtest.Exec(t, f.url, `DELETE FROM orders; INSERT INTO orders TABLE backup`)
 	requireFencing(t, f, earlier, later) // begins with a successful write of the earlier holder
