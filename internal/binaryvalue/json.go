@@ -74,6 +74,27 @@ func isInJSON(f reflect.StructField) bool {
 	return (f.IsExported() || f.Anonymous) && f.Tag.Get("json") != "-"
 }
 
+// DeclaresJSON reports whether a type has an encoder for encoding/json and the matching decoder, and inherits
+// neither. The encoder must be a method of the value, unless that is addressable.
+func DeclaresJSON(t reflect.Type, addressable bool) bool {
+	receiver := t
+	if addressable {
+		receiver = reflect.PointerTo(t)
+	}
+	if _, ok := marshalJSON(receiver); ok {
+		return !mayInherit(t, marshalJSON) && declaresDecoder(t)
+	}
+	_, ok := marshalText(receiver)
+	return ok && !mayInherit(t, marshalText) && declaresDecoder(t)
+}
+
+func declaresDecoder(t reflect.Type) bool {
+	if unmarshalJSON.isIn(t) { // in the order of encoding/json
+		return !mayInherit(t, unmarshalJSON)
+	}
+	return unmarshalText.isIn(t) && !mayInherit(t, unmarshalText)
+}
+
 // mayInherit reports whether a type can have a method from an embedded field.
 func mayInherit(t reflect.Type, m method) bool {
 	if t.Kind() != reflect.Struct || !m.isIn(t) {

@@ -1,0 +1,236 @@
+// Package wholejson encodes a value as JSON only if decoding gives that value back.
+//
+// It decodes the text and compares the result with the value. These differences do not count:
+//
+//   - An empty slice or map may come back as nil.
+//   - Fields with the tag `json:"-"`, and the locks of package sync, hold no data.
+//   - A value in an interface comes back in the types of encoding/json, such as float64 or map[string]any.
+//   - A type that declares both its encoder and its decoder, such as time.Time, decides what belongs to its value.
+package wholejson
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/big"
+	"reflect"
+	"runtime"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/parley-go/parley/internal/binaryvalue"
+)
+
+var (
+	errChanged     = errors.New("JSON would drop or change it")
+	errInvalidUTF8 = errors.New("a string is not valid UTF-8, so JSON would change it: use []byte, or strings.ToValidUTF8")
+)
+
+// Marshal is json.Marshal, but returns an error if json.Unmarshal would not give the value back. The
+// argument must be a pointer to the value.
+func Marshal(pointer any) (data []byte, err error) {
+	v := reflect.ValueOf(pointer).Elem()
+	defer func() {
+		switch p := recover().(type) {
+		case nil:
+		case runtime.Error: // as from a method that a struct inherits from a nil pointer
+			data, err = nil, fmt.Errorf("a method of %v for JSON panics: %w", v.Type(), p)
+		default:
+			panic(p)
+		}
+	}()
+	if data, err = json.Marshal(pointer); err != nil {
+		return nil, err
+	}
+	if factsOf(v.Type()).isPlain && !hasReplacement(data) {
+		return data, nil
+	}
+	if err := binaryvalue.CheckJSON(&pointer); err != nil {
+		return nil, err
+	}
+	if err := decodeAndCompare(v, data); err != nil {
+		return nil, err
+	}
+	return data, nil
+}
+
+// hasReplacement reports whether data may have the character that encoding/json writes for invalid UTF-8.
+func hasReplacement(data []byte) bool {
+	return bytes.Contains(data, []byte(`\ufffd`)) || bytes.Contains(data, []byte("\ufffd"))
+}
+
+func decodeAndCompare(v reflect.Value, data []byte) error {
+	back := reflect.New(v.Type())
+	if err := json.Unmarshal(data, back.Interface()); err != nil {
+		return fmt.Errorf("the value could not be read again: %w", err)
+	}
+	return compare(v, back.Elem())
+}
+
+// compare returns an error unless back, which was decoded, has all of v. It follows only the paths that
+// back has, so it ends also if v has a cycle in a field that JSON has dropped.
+func compare(v, back reflect.Value) error {
+	if facts := factsOf(v.Type()); facts.declares || facts.declaresIfAddressable && v.CanAddr() {
+		return compareOpaque(v, back)
+	}
+	switch v.Kind() {
+	case reflect.Interface:
+		return compareInterface(v, back)
+	case reflect.Pointer:
+		if v.IsNil() || back.IsNil() {
+			return changedUnless(v.IsNil() == back.IsNil())
+		}
+		return compare(v.Elem(), back.Elem())
+	case reflect.Slice, reflect.Array:
+		return compareList(v, back)
+	case reflect.Map:
+		return compareMap(v, back)
+	case reflect.Struct:
+		return compareStruct(v, back)
+	case reflect.Func:
+		return changedUnless(v.IsNil())
+	case reflect.String:
+		if !utf8.ValidString(v.String()) {
+			return errInvalidUTF8
+		}
+	}
+	return changedUnless(v.Equal(back))
+}
+
+func changedUnless(same bool) error {
+	if same {
+		return nil
+	}
+	return errChanged
+}
+
+// compareOpaque trusts the methods of a type. It notices only that JSON has left the whole value out.
+func compareOpaque(v, back reflect.Value) error {
+	if !back.IsZero() || v.IsZero() {
+		return nil
+	}
+	if !v.CanInterface() {
+		return errChanged
+	}
+	if t, ok := reflect.TypeAssert[time.Time](v); ok { // a zero time may have a location
+		return changedUnless(t.IsZero())
+	}
+	if v.CanAddr() {
+		v = v.Addr()
+	}
+	data, err := json.Marshal(v.Interface())
+	zero, errZero := json.Marshal(reflect.New(back.Type()).Interface())
+	return changedUnless(err == nil && errZero == nil && bytes.Equal(data, zero))
+}
+
+func compareList(v, back reflect.Value) error {
+	if v.Len() != back.Len() {
+		return errChanged
+	}
+	if v.Type() == reflect.TypeFor[[]byte]() {
+		return changedUnless(bytes.Equal(v.Bytes(), back.Bytes()))
+	}
+	for i := range v.Len() {
+		if err := compare(v.Index(i), back.Index(i)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func compareMap(v, back reflect.Value) error {
+	var byText map[string]reflect.Value // the elements of back, for keys such as times that == does not recognize
+	for key, element := range v.Seq2() {
+		if key.Kind() == reflect.String && !utf8.ValidString(key.String()) {
+			return errInvalidUTF8
+		}
+		other := back.MapIndex(key)
+		if !other.IsValid() && key.Kind() != reflect.String && factsOf(key.Type()).declares {
+			if byText == nil {
+				byText = map[string]reflect.Value{}
+				for k, e := range back.Seq2() {
+					byText[textOf(k)] = e
+				}
+			}
+			other = byText[textOf(key)]
+			delete(byText, textOf(key)) // two keys with one text lose an element
+		}
+		if !other.IsValid() {
+			return errChanged
+		}
+		if err := compare(element, other); err != nil {
+			return err
+		}
+	}
+	return changedUnless(v.Len() == back.Len())
+}
+
+func textOf(key reflect.Value) string {
+	if !key.CanInterface() {
+		return ""
+	}
+	data, _ := json.Marshal(key.Interface()) // it has been encoded before
+	return string(data)
+}
+
+func compareStruct(v, back reflect.Value) error {
+	for i := range v.NumField() {
+		switch f := v.Type().Field(i); {
+		case holdsNoData(f):
+		case f.IsExported(), f.Anonymous && reflect.Indirect(v.Field(i)).Kind() == reflect.Struct:
+			if err := compare(v.Field(i), back.Field(i)); err != nil {
+				return fmt.Errorf("field %s: %w", f.Name, err)
+			}
+		case !v.Field(i).IsZero():
+			return fmt.Errorf("JSON would drop the field %s of %v: export it, or give it the tag `json:\"-\"`", f.Name, v.Type())
+		}
+	}
+	return nil
+}
+
+func holdsNoData(f reflect.StructField) bool {
+	return f.Tag.Get("json") == "-" || f.Type.PkgPath() == "sync" && strings.HasSuffix(f.Type.Name(), "Mutex")
+}
+
+// compareInterface requires that the dynamic value would come back in its own type, and that float64 holds its numbers.
+func compareInterface(v, back reflect.Value) error {
+	if v.IsNil() || !v.CanInterface() {
+		return changedUnless(v.IsNil() && back.IsNil())
+	}
+	if !back.IsNil() && back.Elem().Type() == v.Elem().Type() {
+		return compare(v.Elem(), back.Elem())
+	}
+	data, err := json.Marshal(v.Interface())
+	if err != nil {
+		return err
+	}
+	if back.IsNil() && string(data) != "null" {
+		return errChanged
+	}
+	if err := checkNumbers(data); err != nil {
+		return err
+	}
+	return decodeAndCompare(v.Elem(), data)
+}
+
+// checkNumbers returns an error if data has a number that is written differently after it has been a float64.
+func checkNumbers(data []byte) error {
+	d := json.NewDecoder(bytes.NewReader(data))
+	d.UseNumber()
+	for token, err := d.Token(); err == nil; token, err = d.Token() {
+		number, ok := token.(json.Number)
+		if !ok || len(number) <= 15 && !strings.ContainsAny(string(number), "eE") {
+			continue
+		}
+		float, _ := number.Float64() // an overflow gives an infinity, which is no rational number
+		exact, okExact := new(big.Rat).SetString(string(number))
+		rounded, okRounded := new(big.Rat).SetString(strconv.FormatFloat(float, 'g', -1, 64))
+		if !okExact || !okRounded || exact.Cmp(rounded) != 0 {
+			return errors.New("a number in an interface comes back as a float64, which would round it: give its field an integer type")
+		}
+	}
+	return nil
+}
