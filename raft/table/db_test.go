@@ -1,0 +1,79 @@
+package table_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/table"
+	"github.com/parley-go/parley/server"
+	"github.com/parley-go/parley/transport/sim"
+)
+
+func TestMistakesAreLoud(t *testing.T) {
+	require.ErrorContains(t, table.Of[int](table.New(table.Config{}), "t").Put(t.Context(), "k", 1), "has no node")
+	withCluster(t, table.Config{}, func(c *cluster) {
+		t, db := c.t, c.dbs["a"]
+		_, err := c.nodes["a"].Propose(c.ctx, []byte("not a command"))
+		require.ErrorIs(t, err, raft.ErrRefused)
+		_, err = raft.Start(raft.Config{Transport: c.Join("d"), Storage: raft.NewMemoryStorage(), StateMachine: db.StateMachine()})
+		require.ErrorContains(t, err, "table.New for each start")
+		type hidden struct{ n int }
+		require.ErrorContains(t, table.Of[hidden](db, "t").Put(c.ctx, "k", hidden{1}), "drop the field n")
+		require.ErrorIs(t, table.Of[[]byte](db, "t").Put(c.ctx, "k", make([]byte, 2<<20)), raft.ErrTooLarge)
+		require.NoError(t, table.Of[string](db, "ints").Put(c.ctx, "k", "text"))
+		_, err = c.ints("a").Update(c.ctx, "k", increment)
+		require.ErrorContains(t, err, `the value of "k" in "ints"`)
+		require.ErrorContains(t, db.Atomically(c.ctx, func(tx *table.Tx) error { return c.ints("b").In(tx).Put("k", 1) }), "another DB")
+	})
+}
+
+func TestFull(t *testing.T) {
+	withCluster(t, table.Config{MaxBytes: 300}, func(c *cluster) {
+		c.put("a", "1", 1)
+		c.put("a", "2", 1)
+		err := c.ints("b").Put(c.ctx, "3", 1)
+		require.ErrorIs(c.t, err, table.ErrFull)
+		require.ErrorIs(c.t, err, raft.ErrDropped)
+		c.config.MaxBytes = 1 // the replay must not use the new limit
+		c.restartAll(nil)
+		c.put("a", "1", 2)
+		require.NoError(c.t, c.ints("c").Delete(c.ctx, "1"))
+		require.Equal(c.t, map[string]int{"2": 1}, c.first("b", "", "").State)
+	})
+}
+
+func TestDBOffersNoRestoreOfOneReplica(t *testing.T) {
+	if _, ok := any(table.New(table.Config{})).(interface{ Restore(io.Reader) error }); ok {
+		t.Error("a call of Restore on a running node would make the replicas differ")
+	}
+}
+
+func TestDBCanBeAnAddedGroup(t *testing.T) {
+	withServers(t, func(w *sim.World, servers []*server.Server, _ []*table.DB) {
+		var tables []table.Table[int]
+		for _, s := range servers {
+			db := table.New(table.Config{})
+			_, err := s.StartGroup(raft.Config{Group: "keys", StateMachine: db.StateMachine(), Voters: names})
+			require.NoError(w.T(), err)
+			tables = append(tables, table.Of[int](db, "t"))
+		}
+		require.NoError(w.T(), tables[0].Put(context.Background(), "k", 7))
+		if row, err := tables[2].Get(context.Background(), "k"); row.Value != 7 {
+			w.T().Error(row, err)
+		}
+	})
+}
+
+func TestServerCannotBeStoppedByAForeignCommand(t *testing.T) {
+	withServers(t, func(w *sim.World, servers []*server.Server, dbs []*table.DB) {
+		if _, err := servers[1].Propose(context.Background(), []byte(`{"op":"put"}`)); !errors.Is(err, raft.ErrRefused) {
+			w.T().Errorf("got %v, want raft.ErrRefused", err)
+		}
+		require.NoError(w.T(), table.Of[int](dbs[1], "t").Put(context.Background(), "k", 1))
+	})
+}
