@@ -14,7 +14,7 @@ step_platforms-all() {
 
 # The tests have to find planted bugs, and have to pass correct services.
 step_mutants() {
-	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./gossip ./quorum ./ratelimit ./pubsub ./pbft/internal/core -run '^TestMutants$' -mutants
+	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./raft/table ./gossip ./quorum ./ratelimit ./pubsub ./pbft/internal/core -run '^TestMutants$' -mutants
 	need_spin
 	with_more_memory go -C verify test -count=1 -timeout 1h ./model -run '^TestMutants$' -mutants
 	with_more_memory go test -count=1 -timeout 1h ./server/servertest -skip '^TestCorrectServicesPass$' -mutants
@@ -44,7 +44,7 @@ search_seeds() {
 	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./kv -run '^TestSimulatedKeysExpireOnTime$' || status=1
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./regions -all || status=1
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./overload || status=1
-	SIM_SEEDS=500 go -C verify test -count=1 -timeout 2h ./ordinary || status=1
+	SIM_SEEDS=500 go -C verify test -count=1 -timeout 2h ./ordinary ./table || status=1
 	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500 || status=1
 	go test -count=1 -timeout 1h ./pubsub -pubsub.seeds 500 -pubsub.syncdelay 100ms || status=1
 	go test -count=1 -timeout 1h ./pubsub/internal/group -group.seeds 10000 || status=1
@@ -80,6 +80,7 @@ step_long() {
 	go -C examples test -count=1 ./kv -run AsInRedis -patterns 20000 -inline 20000
 	go -C quorum/bolt test -count=1 -timeout 1h -run NoWrongBit . -bolt.step 1
 	go -C verify test -count=1 -timeout 1h -run Large ./durable -large
+	go -C verify test -count=1 -timeout 1h -run FullTable ./table -large
 	go test -count=1 -timeout 1h ./quorum -run '^(TestTheCostOfRepairDependsOnTheDifference|TestStalenessMatchesThePaper)$' -long
 	go test -count=1 -timeout 1h ./crdt/replicate -run '^TestFirstCopyCostsTheSameForEachValue$' -values 200000
 	go -C verify test -count=1 -timeout 1h ./ml -run '^TestRandomKills$' -kills 5
