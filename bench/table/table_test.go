@@ -1,0 +1,260 @@
+// Package table compares raft/table with embedded etcd 3.7, which is called through its in-process client.
+// Each has three members in one process, on loopback and on disk, with default settings and without TLS.
+// The column "by-hand" is the plainest map on a server, whose watch sends only the newest value.
+//
+// The calls go to the members in turn, and use 1,000 keys. All reads are linearizable. Plain values have
+// 100 bytes. JSON values are a struct of about 200 bytes, which the callers of etcd and of the plain map
+// encode themselves. A run lasts 0.6 s. Processor time and allocations are those of all three members.
+package table
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"runtime"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/parley-go/parley/bench/internal/processor"
+)
+
+const keys = 1000
+
+var (
+	plainValue = strings.Repeat("v", 100)
+	someOrder  = order{"order-000123", "customer-04567", "open", time.Date(2027, 1, 5, 12, 0, 0, 0, time.UTC), []item{{"pear", 2, 150}, {"apple", 12, 90}}, 0}
+)
+
+type order struct {
+	ID       string    `json:"id"`
+	Customer string    `json:"customer"`
+	State    string    `json:"state"`
+	Created  time.Time `json:"created"`
+	Items    []item    `json:"items"`
+	Changes  int       `json:"changes"`
+}
+
+type item struct {
+	Name  string `json:"name"`
+	Count int    `json:"count"`
+	Cents int    `json:"cents"`
+}
+
+// A store has plain values.
+type store interface {
+	put(ctx context.Context, key, value string) error
+	get(ctx context.Context, key string) (string, error)
+	// update reads, and writes if the key has not changed. It repeats that until it succeeds.
+	update(ctx context.Context, key string, f func(string) string) error
+	// watch calls ready when it is established, and seen for each new value.
+	watch(ctx context.Context, key string, ready, seen func())
+}
+
+// A member is one of three. The leader comes first.
+type member interface {
+	store
+	// transact is update as a general transaction. It differs only for the table.
+	transact(ctx context.Context, key string, f func(string) string) error
+	putOrder(ctx context.Context, key string, o order) error
+	getOrder(ctx context.Context, key string) (order, error)
+	updateOrder(ctx context.Context, key string, f func(*order)) error
+}
+
+// withJSON does what the user of a store of plain values writes by hand.
+type withJSON struct{ store }
+
+func (m withJSON) transact(ctx context.Context, key string, f func(string) string) error {
+	return m.update(ctx, key, f)
+}
+
+func (m withJSON) putOrder(ctx context.Context, key string, o order) error {
+	data, err := json.Marshal(o)
+	if err != nil {
+		return err
+	}
+	return m.put(ctx, key, string(data))
+}
+
+func (m withJSON) getOrder(ctx context.Context, key string) (o order, err error) {
+	text, err := m.get(ctx, key)
+	if err == nil {
+		err = json.Unmarshal([]byte(text), &o)
+	}
+	return o, err
+}
+
+func (m withJSON) updateOrder(ctx context.Context, key string, f func(*order)) error {
+	var errDecode, errEncode error
+	err := m.update(ctx, key, func(old string) string {
+		var o order
+		var data []byte
+		errDecode = json.Unmarshal([]byte(old), &o)
+		f(&o)
+		data, errEncode = json.Marshal(o)
+		return string(data)
+	})
+	return errors.Join(err, errDecode, errEncode)
+}
+
+func keyOf(n int) string { return fmt.Sprintf("key/%04d", n%keys) }
+
+// compare runs f with new members of each implementation.
+func compare(b *testing.B, row string, f func(b *testing.B, members []member)) {
+	b.Run(row+"/impl=parley", func(b *testing.B) { f(b, startTables(b)) })
+	b.Run(row+"/impl=etcd", func(b *testing.B) { f(b, startEtcd(b)) })
+	b.Run(row+"/impl=by-hand/without=order, expiry and history", func(b *testing.B) { f(b, startByHand(b)) })
+}
+
+// measure lets each caller repeat a call, and returns how many calls there were.
+func measure(b *testing.B, callers int, call func(caller, i int) error) int {
+	length := 600 * time.Millisecond
+	if testing.Short() {
+		length /= 100
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	times, used := make([][]time.Duration, callers), processor.Time(b)
+	for b.Loop() {
+		var running errgroup.Group
+		end := time.Now().Add(length)
+		for c := range callers {
+			running.Go(func() (err error) {
+				for more := true; more && err == nil; more = time.Now().Before(end) {
+					began := time.Now()
+					err = call(c, len(times[c]))
+					times[c] = append(times[c], time.Since(began))
+				}
+				return err
+			})
+		}
+		require.NoError(b, running.Wait())
+	}
+	used = processor.Time(b) - used
+	runtime.ReadMemStats(&after)
+	all := slices.Sorted(slices.Values(slices.Concat(times...)))
+	n := float64(len(all))
+	b.ReportMetric(0, "ns/op")
+	b.ReportMetric(n/b.Elapsed().Seconds(), "op/s")
+	b.ReportMetric(float64(used.Microseconds())/n, "cpu-µs/op")
+	b.ReportMetric(float64(all[len(all)*99/100].Microseconds()), "p99-µs")
+	b.ReportMetric(float64(after.Mallocs-before.Mallocs)/n, "allocations")
+	return len(all)
+}
+
+// A call gets the number of its caller, and a number that runs through all keys.
+type call func(ctx context.Context, m member, caller, n int) error
+
+func putPlain(ctx context.Context, m member, _, n int) error { return m.put(ctx, keyOf(n), plainValue) }
+
+func putJSON(ctx context.Context, m member, _, n int) error {
+	return m.putOrder(ctx, keyOf(n), someOrder)
+}
+
+// compareCalls measures a call for plain values and one for JSON, on members that have all keys.
+func compareCalls(b *testing.B, plain, encoded call) {
+	for _, kind := range []struct {
+		name       string
+		fill, call call
+	}{{"plain", putPlain, plain}, {"JSON", putJSON, encoded}} {
+		for _, callers := range []int{1, 64} {
+			compare(b, fmt.Sprintf("values=%s/callers=%d", kind.name, callers), func(b *testing.B, members []member) {
+				var filling errgroup.Group
+				for n := range keys {
+					filling.Go(func() error { return kind.fill(b.Context(), members[n%3], 0, n) })
+				}
+				require.NoError(b, filling.Wait())
+				measure(b, callers, func(c, i int) error { return kind.call(b.Context(), members[(c+i)%3], c, c+64*i) })
+			})
+		}
+	}
+}
+
+func BenchmarkPut(b *testing.B) { compareCalls(b, putPlain, putJSON) }
+
+func BenchmarkGet(b *testing.B) {
+	compareCalls(b, func(ctx context.Context, m member, _, n int) error {
+		got, err := m.get(ctx, keyOf(n))
+		if err == nil && got != plainValue {
+			err = fmt.Errorf("got %q", got)
+		}
+		return err
+	}, func(ctx context.Context, m member, _, n int) error {
+		got, err := m.getOrder(ctx, keyOf(n))
+		if err == nil && len(got.Items) != len(someOrder.Items) {
+			err = fmt.Errorf("got %v", got)
+		}
+		return err
+	})
+}
+
+// BenchmarkUpdate lets each caller read a key of its own, and write it if it has not changed.
+func BenchmarkUpdate(b *testing.B) {
+	compareCalls(b, func(ctx context.Context, m member, caller, _ int) error {
+		return m.update(ctx, keyOf(caller), func(string) string { return plainValue })
+	}, func(ctx context.Context, m member, caller, _ int) error {
+		return m.updateOrder(ctx, keyOf(caller), func(o *order) { o.Changes++ })
+	})
+}
+
+// BenchmarkHotKey lets all callers increment one key. The two calls differ only for raft/table.
+func BenchmarkHotKey(b *testing.B) {
+	increment := func(old string) string {
+		n, _ := strconv.Atoi(old) // a missing key counts as 0
+		return strconv.Itoa(n + 1)
+	}
+	run := func(name string, callers int, update func(member, context.Context, string, func(string) string) error) {
+		compare(b, fmt.Sprintf("call=%s/callers=%d", name, callers), func(b *testing.B, members []member) {
+			n := measure(b, callers, func(c, _ int) error { return update(members[c%3], b.Context(), "hot", increment) })
+			got, err := members[1].get(b.Context(), "hot")
+			require.NoError(b, err)
+			require.Equal(b, strconv.Itoa(n), got)
+		})
+	}
+	run("Atomically", 16, member.transact)
+	run("Update", 64, member.update)
+}
+
+// BenchmarkWatch measures from the call of a put on the leader until the last watcher on a follower has the value.
+func BenchmarkWatch(b *testing.B) {
+	for _, watchers := range []int{1, 1000} {
+		compare(b, fmt.Sprint("watchers=", watchers), func(b *testing.B, members []member) {
+			ctx, stop := context.WithTimeout(b.Context(), time.Minute)
+			var ready, running sync.WaitGroup
+			defer running.Wait()
+			defer stop()
+			var count atomic.Int64
+			allHaveSeen := make(chan struct{}, 1)
+			ready.Add(watchers)
+			for range watchers {
+				running.Go(func() {
+					members[1].watch(ctx, "watched", sync.OnceFunc(ready.Done), func() {
+						if count.Add(1)%int64(watchers) == 0 {
+							allHaveSeen <- struct{}{}
+						}
+					})
+				})
+			}
+			ready.Wait()
+			var puts errgroup.Group
+			measure(b, 1, func(_, i int) error {
+				puts.Go(func() error { return members[0].put(ctx, "watched", fmt.Sprint(i, plainValue)) })
+				select {
+				case <-allHaveSeen:
+					return nil
+				case <-ctx.Done():
+					return errors.Join(ctx.Err(), puts.Wait())
+				}
+			})
+			require.NoError(b, puts.Wait())
+		})
+	}
+}
