@@ -24,6 +24,10 @@ var routeFields = map[string][]string{
 	adminapi.PathMove:        {"part", "topic", "group", "offset", "since"},
 	adminapi.PathDeleteGroup: {"part", "topic", "group"},
 	adminapi.PathDeleteTopic: {"part", "topic"},
+	adminapi.PathRows:        {"part", "table", "prefix", "limit"},
+	adminapi.PathExportRows:  {"part", "table", "prefix"},
+	adminapi.PathRow:         {"part", "table", "key", "keyBase64"},
+	adminapi.PathDeleteRow:   {"part", "table", "key", "keyBase64", "revision"},
 }
 
 // checkFields refuses a nonzero field that the route does not take. Otherwise a request that names

@@ -71,6 +71,7 @@ func TestViewIsPrintable(t *testing.T) {
 		status := Status{
 			Node: s, Version: s, Problems: []Problem{{Part: s, Text: s, Details: s}, {Part: s, Text: s + "x", Cause: new(int)}}, Ready: Answer{Reasons: []string{s}}, CanStop: Answer{OK: true, Unchecked: []string{s}},
 			Raft:       []Raft{{Name: s, Leader: s + "x", Members: []RaftMember{{Name: s, Voter: true, Healthy: true, State: s, Version: s}}}},
+			DBs:        []DB{{Name: s, RetryBytes: 1, Tables: []DBTable{{Name: s}}}},
 			Quorum:     []Quorum{{Name: s, Cluster: s, Members: []QuorumMember{{Name: s, Zone: s}}}},
 			PBFT:       []PBFT{{Name: s, Primary: s}},
 			Gossip:     []Gossip{{Name: s, Members: []GossipMember{{Name: s, State: s, Address: s}, {Name: s, State: Failed}}}},

@@ -20,23 +20,27 @@ type DeadLetterRequest struct {
 func (r *DeadLetterRequest) HasKey() bool { return r.Key.Set || r.KeyBase64.Set }
 
 // SetKey makes the request select a key, which may have any bytes.
-func (r *DeadLetterRequest) SetKey(key string) {
+func (r *DeadLetterRequest) SetKey(key string) { r.Key, r.KeyBase64 = keyFields(key) }
+
+// keyFields sets the one of two fields that can hold a key.
+func keyFields(key string) (text Optional[string], base64 Optional[[]byte]) {
 	if survivesJSON(key) {
-		r.Key = Optional[string]{key, true}
-	} else {
-		r.KeyBase64 = Optional[[]byte]{[]byte(key), true}
+		return Optional[string]{key, true}, base64
 	}
+	return text, Optional[[]byte]{[]byte(key), true}
 }
 
 // survivesJSON is false if text has invalid UTF-8, or U+FFFD, with which a JSON decoder replaces that.
 func survivesJSON(text string) bool { return !strings.ContainsRune(text, utf8.RuneError) }
 
 // Check returns an error if the key is ambiguous.
-func (r *DeadLetterRequest) Check() error {
-	if r.Key.Set && r.KeyBase64.Set {
+func (r *DeadLetterRequest) Check() error { return checkKey(r.Key, r.KeyBase64) }
+
+func checkKey(text Optional[string], base64 Optional[[]byte]) error {
+	if text.Set && base64.Set {
 		return errors.New("the request has both key and keyBase64")
 	}
-	if !survivesJSON(r.Key.Value) {
+	if !survivesJSON(text.Value) {
 		return errors.New("the key has invalid UTF-8 or the character U+FFFD: send it as keyBase64")
 	}
 	return nil

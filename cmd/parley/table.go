@@ -1,0 +1,105 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"math"
+
+	"github.com/parley-go/parley/internal/ops/adminapi"
+)
+
+// These commands take names and keys as they are, because both may have spaces.
+
+// shownValue is how many characters of a value a list or a question has.
+const shownValue = 60
+
+func keyOf(r adminapi.StoredRow) string   { return r.Key + string(r.KeyBase64) }
+func valueOf(r adminapi.StoredRow) string { return r.Value + string(r.ValueBase64) }
+
+// rowsRequest returns the request for the arguments TABLE [PREFIX].
+func (a *app) rowsRequest(args []string) (adminapi.RowsRequest, error) {
+	request := adminapi.RowsRequest{Part: a.part, Table: args[0], Limit: int(min(a.limit, math.MaxInt32))}
+	if len(args) > 1 {
+		request.Prefix = args[1]
+	}
+	if err := request.Check(); err != nil {
+		return request, usageError(err.Error())
+	}
+	return request, nil
+}
+
+func (a *app) listTables(ctx context.Context) error {
+	db, err := post[adminapi.DB](ctx, a.client, adminapi.PathTables, adminapi.DBRequest{Part: a.part}, exitUnreachable)
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return printJSON(a, db)
+	}
+	return a.printTables((&adminapi.Status{DBs: []adminapi.DB{db}}).Tables()...)
+}
+
+func (a *app) listRows(ctx context.Context, args []string) error {
+	if len(args) == 0 {
+		return a.listTables(ctx)
+	}
+	request, err := a.rowsRequest(args)
+	if err != nil {
+		return err
+	}
+	list, err := post[adminapi.StoredRows](ctx, a.client, adminapi.PathRows, request, exitUnreachable)
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return printJSON(a, list)
+	}
+	t := adminapi.NewTable("Table", request.Table, "Key", "#Size", "Value")
+	if t.Summary = adminapi.Count(len(list.Rows), "row") + "."; list.More {
+		t.Summary += " There are more: use a prefix, -limit, or parley table export."
+	}
+	for _, r := range list.Rows {
+		t.AddTexts(adminapi.Name(keyOf(r)), adminapi.Bytes(len(valueOf(r))), adminapi.Shorten(valueOf(r), shownValue))
+	}
+	return a.printTables(t)
+}
+
+// fetchRow returns the row of the arguments TABLE KEY, and the request that names it.
+func (a *app) fetchRow(ctx context.Context, args []string) (row adminapi.StoredRow, request adminapi.RowRequest, err error) {
+	request = adminapi.RowRequest{Part: a.part, Table: args[0]}
+	request.SetKey(args[1])
+	row, err = post[adminapi.StoredRow](ctx, a.client, adminapi.PathRow, request, exitUnreachable)
+	return row, request, err
+}
+
+func (a *app) getRow(ctx context.Context, args []string) error {
+	row, _, err := a.fetchRow(ctx, args)
+	if err != nil {
+		return err
+	}
+	if a.json {
+		return printJSON(a, row)
+	}
+	return a.printResult(valueOf(row))
+}
+
+func (a *app) exportRows(ctx context.Context, args []string) error {
+	request, err := a.rowsRequest(args[:1])
+	if err != nil {
+		return err
+	}
+	return save(ctx, a, args[1], download[adminapi.RowsRequest]{"export", adminapi.PathExportRows, request})
+}
+
+func (a *app) deleteRow(ctx context.Context, args []string) error {
+	row, request, err := a.fetchRow(ctx, args)
+	if err != nil {
+		return err
+	}
+	if err := a.confirm(ctx, fmt.Sprintf("This deletes %q from %s, with its value of %s: %s",
+		keyOf(row), adminapi.Name(request.Table), adminapi.Bytes(len(valueOf(row))), adminapi.Shorten(valueOf(row), shownValue))); err != nil {
+		return err
+	}
+	request.Revision = row.Revision
+	return change(ctx, a, adminapi.PathDeleteRow, request)
+}

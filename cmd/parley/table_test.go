@@ -1,0 +1,152 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/admin"
+	"github.com/parley-go/parley/internal/ops/adminapi"
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/table"
+	"github.com/parley-go/parley/transport/mem"
+)
+
+// hostileKey would set the title of a terminal, and is no UTF-8.
+const hostileKey = "z\x1b]0;title\a\xff"
+
+func startDB(t *testing.T, backup io.Reader) (*table.DB, http.Handler) {
+	db := table.New(table.Config{})
+	node := must(raft.Start(raft.Config{
+		Transport: join(t, mem.NewNetwork(), "a"), Storage: raft.NewMemoryStorage(), StateMachine: db.StateMachine(), Voters: []string{"a"},
+		Backup: backup, Heartbeat: 10 * time.Millisecond, Election: 50 * time.Millisecond, Logger: slog.New(slog.DiscardHandler),
+	}))
+	t.Cleanup(func() { _ = node.Close() })
+	return db, newHandler(admin.Raft("state", node), admin.Tables("db", db))
+}
+
+func startStock(t *testing.T) (table.Table[[]byte], http.Handler) {
+	db, handler := startDB(t, nil)
+	stock := table.Of[[]byte](db, "stock")
+	for key, value := range map[string]string{"pear": `{"count":2}`, "plum": "3", hostileKey: "\x1b[2J\xff"} {
+		require.NoError(t, stock.Put(t.Context(), key, []byte(value)))
+	}
+	return stock, handler
+}
+
+func TestTableShowsRowsAsText(t *testing.T) {
+	_, handler := startStock(t)
+	s := serve(t, handler)
+	s.run(exitOK, `(?s)Tables db: 439 B of .* used.*stock +3`, "table")
+	require.NotContains(t, s.run(exitOK, `(?s)Tables db.*stock +3`, "status"), "pear")
+	require.NotContains(t, s.run(exitOK, `(?s)3 rows.*pear +11 B +\{"count":2\}.*\\x1b\[2J\\xff`, "table", "list", "stock"), "\x1b")
+	require.NotContains(t, s.run(exitOK, `(?s)1 row\. There are more.*pear`, "table", "list", "stock", "p", "-limit", "1"), "plum")
+	s.run(exitOK, `0 rows`, "table", "list", "stock", "none")
+	s.run(exitOK, `^\{"count":2\}\n$`, "table", "get", "stock", "pear")
+	s.run(exitOK, `^\\x1b\[2J\\xff\n$`, "table", "get", "stock", hostileKey)
+	s.run(exitOK, `"valueBase64":"G1sySv8="`, "table", "get", "stock", hostileKey, "-json")
+	s.run(exitFailed, `not found: "apple" in "stock"`, "table", "get", "stock", "apple")
+	s.run(exitFailed, `"stok" has no rows`, "table", "list", "stok")
+	s.run(exitUsage, `the prefix has invalid UTF-8`, "table", "list", "stock", "\xff")
+}
+
+func TestTableCommandsNeedTheToken(t *testing.T) {
+	_, handler := startStock(t)
+	s := serve(t, handler)
+	s.env["PARLEY_TOKEN"] = "wrong"
+	for _, line := range []string{"list", "list stock", "get stock pear", "export stock -", "delete stock pear -yes"} {
+		require.Empty(t, s.run(exitFailed, "token", strings.Fields("table "+line)...), line)
+	}
+}
+
+// An answer is typed by an operator who first lets something else happen.
+type answerAfter func()
+
+func (f answerAfter) Read(p []byte) (int, error) {
+	f()
+	return copy(p, "yes\n"), io.EOF
+}
+
+func TestTableDeletesOnlyTheRowThatItHasShown(t *testing.T) {
+	stock, handler := startStock(t)
+	s := serve(t, handler)
+	s.run(exitFailed, `(?s)This deletes "plum" from stock, with its value of 1 B: 3.*add -yes`, "table", "delete", "stock", "plum")
+	changing := s
+	changing.stdin = answerAfter(func() { _ = stock.Put(context.Background(), "plum", []byte("4")) })
+	changing.run(exitFailed, "the row has changed", "table", "delete", "stock", "plum")
+	s.typing("yes\n").run(exitOK, `(?s)1 B: 4.*Deleted "plum"`, "table", "delete", "stock", "plum")
+	s.run(exitOK, "Deleted", "table", "delete", "stock", hostileKey, "-yes")
+	require.Equal(t, 1, must(stock.Count(t.Context(), "")))
+}
+
+func TestTableRoutesRefuseUnclearRequests(t *testing.T) {
+	stock, handler := startStock(t)
+	for _, test := range []struct{ path, body, want string }{
+		{adminapi.PathDeleteRow, `{"table":"stock","key":"pear"}`, "needs the revision"},
+		{adminapi.PathDeleteRow, `{"table":"stock","revision":"1"}`, "neither key"},
+		{adminapi.PathRow, `{"table":"stock","key":"a","keyBase64":"YQ=="}`, "both key"},
+		{adminapi.PathRow, `{"table":"stock","key":"\ud800"}`, "keyBase64"},
+		{adminapi.PathRow, `{"table":"stock","key":"pear","revision":"1"}`, "does not take the field revision"},
+		{adminapi.PathRows, `{}`, "name of the table"},
+		{adminapi.PathRows, `{"table":"stock","limit":-1}`, "limit is -1"},
+		{adminapi.PathExportRows, `{"table":"stock","limit":1}`, "does not take the field limit"},
+	} {
+		t.Run(test.want, func(t *testing.T) {
+			r, w := httptest.NewRequest(http.MethodPost, "/"+test.path, strings.NewReader(test.body)), httptest.NewRecorder()
+			r.Header = http.Header{"Content-Type": {"application/json"}, "Authorization": {"Bearer secret"}}
+			handler.ServeHTTP(w, r)
+			require.Equal(t, http.StatusBadRequest, w.Code)
+			require.Contains(t, w.Body.String(), test.want)
+		})
+	}
+	require.Equal(t, 3, must(stock.Count(t.Context(), "")))
+}
+
+// A notingWriter calls a function before each write.
+type notingWriter struct {
+	http.ResponseWriter
+	note func()
+}
+
+func (w notingWriter) Write(p []byte) (int, error) {
+	w.note()
+	return w.ResponseWriter.Write(p)
+}
+
+func TestTableExportIsFromOneMoment(t *testing.T) {
+	stock, handler := startStock(t)
+	for i := range 10 { // more than one write
+		require.NoError(t, stock.Put(t.Context(), fmt.Sprint(i), bytes.Repeat([]byte("v"), 20<<10)))
+	}
+	deleteLast := sync.OnceFunc(func() { _ = stock.Delete(context.Background(), hostileKey) })
+	s := serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { handler.ServeHTTP(notingWriter{w, deleteLast}, r) }))
+	file := filepath.Join(t.TempDir(), "stock.jsonl")
+	s.run(exitOK, "Saved", "table", "export", "stock", file)
+	require.Equal(t, 12, must(stock.Count(t.Context(), "")))
+	lines := bytes.Split(bytes.TrimSpace(must(os.ReadFile(file))), []byte("\n"))
+	require.Len(t, lines, 13)
+	var last adminapi.StoredRow
+	require.NoError(t, json.Unmarshal(lines[12], &last))
+	require.Equal(t, []string{hostileKey, "\x1b[2J\xff"}, []string{keyOf(last), valueOf(last)})
+}
+
+func TestTablesHaveBackupsAndComparisonsLikeAnyState(t *testing.T) {
+	_, handler := startStock(t)
+	s := serve(t, handler)
+	s.run(exitOK, "same state|agree", "compare")
+	_, restored := startDB(t, strings.NewReader(s.run(exitOK, "", "backup", "-")))
+	require.Equal(t, s.run(exitOK, "pear", "table", "export", "stock", "-"), serve(t, restored).run(exitOK, "pear", "table", "export", "stock", "-"))
+}
