@@ -50,12 +50,21 @@ func (m etcdClient) update(ctx context.Context, key string, f func(string) strin
 }
 
 func (m etcdClient) watch(ctx context.Context, key string, ready, seen func()) {
-	for r := range m.c.Watch(ctx, key, clientv3.WithPrefix(), clientv3.WithCreatedNotify()) {
-		if r.Created {
-			ready()
-		}
-		for range r.Events {
-			seen()
+	responses := m.c.Watch(ctx, key, clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	for {
+		select {
+		case r, open := <-responses:
+			if !open {
+				return
+			}
+			if r.Created {
+				ready()
+			}
+			for range r.Events {
+				seen()
+			}
+		case <-ctx.Done(): // the in-process client can leave the channel open if many watches end at once
+			return
 		}
 	}
 }
@@ -90,7 +99,7 @@ func startEtcd(b *testing.B) (members []member) {
 		<-e.Server.ReadyNotify()
 		client := v3client.New(e.Server)
 		b.Cleanup(func() {
-			_ = client.Close()  // it reports only that its context has ended
+			go client.Close()   // it can block for the same reason as a watch
 			e.Server.HardStop() // Close alone would wait for a transfer of the leadership
 			e.Close()
 		})
