@@ -125,3 +125,15 @@ func TestStoreAndATableCanHaveOneName(t *testing.T) {
 		}
 	})
 }
+
+// docs/tables.md computes the room for keys from this size.
+func TestKeyWithASmallResponseTakesAbout450Bytes(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		d, err := retry.NewDeduplicator(retry.DeduplicateConfig{Store: g.dbs[0].RetryStore("keys"), Scope: func(*http.Request) string { return "all" }})
+		g.must(err)
+		r := httptest.NewRequest(http.MethodPost, "/", nil)
+		r.Header.Set("Idempotency-Key", "k")
+		d.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, 100)) })).ServeHTTP(httptest.NewRecorder(), r)
+		require.InDelta(g.T(), 450, g.dbs[0].Stats().RetryBytes, 60)
+	})
+}

@@ -54,6 +54,7 @@ func (p *process) start(voters ...string) {
 	require.NoError(p.t, err)
 	cmd := exec.Command(os.Args[0])
 	cmd.Env, cmd.Stderr = append(os.Environ(), nodeVariable+"="+string(text)), p.t.Output()
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a paused node does not notice the end of its input
 	for _, l := range []*net.TCPListener{p.peers, p.control} {
 		file, err := l.File()
 		require.NoError(p.t, err)
