@@ -83,8 +83,10 @@ func TestOrdinaryValuesAreAccepted(t *testing.T) {
 	}
 	withGroup(t, table.Config{}, func(g *group) {
 		peer := netip.IPv6Loopback()
-		v := &value{base: base{1 << 60}, cache: []int{1}, At: time.Now(), Amount: *big.NewInt(5), Peer: &peer, Raw: []byte{0xff},
-			JSON: []byte(`{"a": 1}`), Extra: map[string]any{"n": 1, "list": []string{"é"}, "at": time.Now(), "none": nil}}
+		v := &value{
+			base: base{1 << 60}, cache: []int{1}, At: time.Now(), Amount: *big.NewInt(5), Peer: &peer, Raw: []byte{0xff},
+			JSON: []byte(`{"a": 1}`), Extra: map[string]any{"n": 1, "list": []string{"é"}, "at": time.Now(), "none": nil},
+		}
 		v.mu.Lock()
 		defer v.mu.Unlock()
 		g.must(errors.Join(put(g, v), put(g, v), put(g, "é\x00"), put(g, []byte("\xff")), put(g, struct{}{}), put[*value](g, nil), put[any](g, nil)))
