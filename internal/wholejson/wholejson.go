@@ -5,11 +5,14 @@
 //   - An empty slice or map may come back as nil.
 //   - Fields with the tag `json:"-"`, and the locks of package sync, hold no data.
 //   - A value in an interface comes back in the types of encoding/json, such as float64 or map[string]any.
-//   - A type that declares both its encoder and its decoder, such as time.Time, decides what belongs to its value.
+//   - A time.Time keeps its instant and its offset, but not the name of its zone.
+//   - A json.RawMessage loses the white space between its tokens, and a nil one comes back as null.
+//   - Any other type that declares both its encoder and its decoder decides what belongs to its value.
 package wholejson
 
 import (
 	"bytes"
+	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -27,9 +30,22 @@ import (
 var (
 	errChanged     = errors.New("JSON would drop or change it")
 	errInvalidUTF8 = errors.New("a string is not valid UTF-8, so JSON would change it: use []byte, or strings.ToValidUTF8")
+	errZone        = errors.New("the offset of a time's zone has seconds, which JSON drops, so the instant would move: store the result of its method UTC")
+	errRawMessage  = errors.New("a method of the type around a json.RawMessage would change its text: encode with SetEscapeHTML(false) there, or use []byte")
 )
 
-// Marshal is json.Marshal, but returns an error if json.Unmarshal would not give the value back. The
+// Unchecked is json.Marshal without the escapes for HTML, which would change a json.RawMessage.
+func Unchecked(value any) ([]byte, error) {
+	var b bytes.Buffer
+	e := json.NewEncoder(&b)
+	e.SetEscapeHTML(false)
+	if err := e.Encode(value); err != nil {
+		return nil, err
+	}
+	return bytes.TrimSuffix(b.Bytes(), []byte("\n")), nil
+}
+
+// Marshal is Unchecked, but returns an error if json.Unmarshal would not give the value back. The
 // argument must be a pointer to the value.
 func Marshal(pointer any) (data []byte, err error) {
 	v := reflect.ValueOf(pointer).Elem()
@@ -42,10 +58,10 @@ func Marshal(pointer any) (data []byte, err error) {
 			panic(p)
 		}
 	}()
-	if data, err = json.Marshal(pointer); err != nil {
+	if data, err = Unchecked(pointer); err != nil {
 		return nil, err
 	}
-	if factsOf(v.Type()).isPlain && !hasReplacement(data) {
+	if factsOf(v.Type()).isPlain && !hasReplacement(data) && !hasZoneWithSeconds(v) {
 		return data, nil
 	}
 	if err := binaryvalue.CheckJSON(&pointer); err != nil {
@@ -73,7 +89,13 @@ func decodeAndCompare(v reflect.Value, data []byte) error {
 // compare returns an error unless back, which was decoded, has all of v. It follows only the paths that
 // back has, so it ends also if v has a cycle in a field that JSON has dropped.
 func compare(v, back reflect.Value) error {
-	if facts := factsOf(v.Type()); facts.declares || facts.declaresIfAddressable && v.CanAddr() {
+	facts := factsOf(v.Type())
+	if facts.mayBeText {
+		if err := checkText(v); err != nil {
+			return err
+		}
+	}
+	if facts.declares || facts.declaresIfAddressable && v.CanAddr() {
 		return compareOpaque(v, back)
 	}
 	switch v.Kind() {
@@ -107,16 +129,63 @@ func changedUnless(same bool) error {
 	return errChanged
 }
 
-// compareOpaque trusts the methods of a type. It notices only that JSON has left the whole value out.
+// checkText returns an error if v has a method MarshalText whose result JSON would change.
+func checkText(v reflect.Value) error {
+	if !v.CanInterface() || v.IsZero() { // JSON may have left a zero value out, without a call of its method
+		return nil
+	}
+	t := v.Type()
+	if v.CanAddr() {
+		v = v.Addr()
+	}
+	if m, ok := reflect.TypeAssert[encoding.TextMarshaler](v); ok {
+		if text, err := m.MarshalText(); err == nil && !utf8.Valid(text) {
+			return fmt.Errorf("MarshalText of %v returns invalid UTF-8, which JSON would replace: let it encode such bytes, as with base64", t)
+		}
+	}
+	return nil
+}
+
+func compareTime(t, back time.Time) error {
+	if !t.Equal(back) && offsetHasSeconds(t) {
+		return errZone
+	}
+	return changedUnless(t.Equal(back))
+}
+
+// offsetHasSeconds is true for the local mean time that most zones begin with, and so for a zero time in them.
+func offsetHasSeconds(t time.Time) bool {
+	_, offset := t.Zone()
+	return offset%60 != 0
+}
+
+func compareRawMessage(raw, back []byte) error {
+	var compact bytes.Buffer
+	switch {
+	case bytes.Equal(raw, back), len(raw) == 0 && string(back) == "null":
+		return nil
+	case len(back) == 0:
+		return errChanged
+	case json.Compact(&compact, raw) != nil || !bytes.Equal(compact.Bytes(), back):
+		return errRawMessage
+	}
+	return nil
+}
+
+// compareOpaque trusts the methods of a type that it does not know. Then it notices only that JSON has left the
+// whole value out.
 func compareOpaque(v, back reflect.Value) error {
+	if v.Type() == reflect.TypeFor[json.RawMessage]() {
+		return compareRawMessage(v.Bytes(), back.Bytes())
+	}
+	if v.Type() == reflect.TypeFor[time.Time]() && v.CanInterface() {
+		return compareTime(timeOf(v), timeOf(back))
+	}
 	if !back.IsZero() || v.IsZero() {
 		return nil
 	}
 	if !v.CanInterface() {
 		return errChanged
-	}
-	if t, ok := reflect.TypeAssert[time.Time](v); ok { // a zero time may have a location
-		return changedUnless(t.IsZero())
 	}
 	if v.CanAddr() {
 		v = v.Addr()
@@ -124,6 +193,11 @@ func compareOpaque(v, back reflect.Value) error {
 	data, err := json.Marshal(v.Interface())
 	zero, errZero := json.Marshal(reflect.New(back.Type()).Interface())
 	return changedUnless(err == nil && errZero == nil && bytes.Equal(data, zero))
+}
+
+func timeOf(v reflect.Value) time.Time {
+	t, _ := reflect.TypeAssert[time.Time](v) // the caller has checked the type
+	return t
 }
 
 func compareList(v, back reflect.Value) error {
@@ -142,20 +216,30 @@ func compareList(v, back reflect.Value) error {
 }
 
 func compareMap(v, back reflect.Value) error {
-	var byText map[string]reflect.Value // the elements of back, for keys such as times that == does not recognize
+	var byText map[string]reflect.Value // the keys of back, for those such as times that == does not recognize
 	for key, element := range v.Seq2() {
 		if key.Kind() == reflect.String && !utf8.ValidString(key.String()) {
 			return errInvalidUTF8
 		}
 		other := back.MapIndex(key)
 		if !other.IsValid() && key.Kind() != reflect.String && factsOf(key.Type()).declares {
+			if err := checkText(key); err != nil {
+				return err
+			}
 			if byText == nil {
 				byText = map[string]reflect.Value{}
-				for k, e := range back.Seq2() {
-					byText[textOf(k)] = e
+				for k := range back.Seq() {
+					byText[textOf(k)] = k
 				}
 			}
-			other = byText[textOf(key)]
+			otherKey, ok := byText[textOf(key)]
+			if !ok {
+				return errChanged
+			}
+			if err := compare(key, otherKey); err != nil {
+				return err
+			}
+			other = back.MapIndex(otherKey)
 			delete(byText, textOf(key)) // two keys with one text lose an element
 		}
 		if !other.IsValid() {
@@ -203,9 +287,12 @@ func compareInterface(v, back reflect.Value) error {
 	if !back.IsNil() && back.Elem().Type() == v.Elem().Type() {
 		return compare(v.Elem(), back.Elem())
 	}
-	data, err := json.Marshal(v.Interface())
+	data, err := Unchecked(v.Interface())
 	if err != nil {
 		return err
+	}
+	if !utf8.Valid(data) { // as from a json.RawMessage, whose strings are decoded here
+		return errInvalidUTF8
 	}
 	if back.IsNil() && string(data) != "null" {
 		return errChanged
