@@ -51,6 +51,7 @@ func TestValueThatWouldNotComeBackIsRefused(t *testing.T) {
 				time.Time
 				Note string
 			}{time.Now(), "a"}),
+			"an offset with seconds":     put(g, time.Time{}.In(time.FixedZone("LMT", 3208))),
 			"a nested one":               put(g, struct{ Price money }{money{5}}),
 			"one in a list":              put(g, []*money{{5}}),
 			"a string of invalid UTF-8":  put(g, "\xff"),
@@ -64,6 +65,13 @@ func TestValueThatWouldNotComeBackIsRefused(t *testing.T) {
 				g.T().Errorf("%s: got %v, want a refusal", name, err)
 			}
 		}
+	})
+}
+
+func TestRawMessageLosesOnlyWhiteSpace(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		g.must(put(g, hook{Payload: []byte(`{"url": "/?a=1&b=<2>", "id": 1.0}`)}))
+		g.want(string(get[hook](g).Payload), `{"url":"/?a=1&b=<2>","id":1.0}`)
 	})
 }
 
