@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math"
+	"strings"
 
 	"github.com/parley-go/parley/internal/ops/adminapi"
 )
@@ -15,6 +17,13 @@ const shownValue = 60
 
 func keyOf(r adminapi.StoredRow) string   { return r.Key + string(r.KeyBase64) }
 func valueOf(r adminapi.StoredRow) string { return r.Value + string(r.ValueBase64) }
+
+// withEscapedLines keeps a line break from being printed as "; ", as that of a message is.
+func withEscapedLines(value string) string { return strings.ReplaceAll(value, "\n", `\n`) }
+
+func beginningOf(r adminapi.StoredRow) string {
+	return withEscapedLines(adminapi.Shorten(valueOf(r), shownValue))
+}
 
 // rowsRequest returns the request for the arguments TABLE [PREFIX].
 func (a *app) rowsRequest(args []string) (adminapi.RowsRequest, error) {
@@ -59,7 +68,7 @@ func (a *app) listRows(ctx context.Context, args []string) error {
 		t.Summary += " There are more: use a prefix, -limit, or parley table export."
 	}
 	for _, r := range list.Rows {
-		t.AddTexts(adminapi.Name(keyOf(r)), adminapi.Bytes(len(valueOf(r))), adminapi.Shorten(valueOf(r), shownValue))
+		t.AddTexts(cmp.Or(adminapi.Name(keyOf(r)), `""`), adminapi.Bytes(len(valueOf(r))), beginningOf(r))
 	}
 	return a.printTables(t)
 }
@@ -80,7 +89,7 @@ func (a *app) getRow(ctx context.Context, args []string) error {
 	if a.json {
 		return printJSON(a, row)
 	}
-	return a.printResult(valueOf(row))
+	return a.printResult(withEscapedLines(valueOf(row)))
 }
 
 func (a *app) exportRows(ctx context.Context, args []string) error {
@@ -97,7 +106,7 @@ func (a *app) deleteRow(ctx context.Context, args []string) error {
 		return err
 	}
 	if err := a.confirm(ctx, fmt.Sprintf("This deletes %q from %s, with its value of %s: %s",
-		keyOf(row), adminapi.Name(request.Table), adminapi.Bytes(len(valueOf(row))), adminapi.Shorten(valueOf(row), shownValue))); err != nil {
+		keyOf(row), adminapi.Name(request.Table), adminapi.Bytes(len(valueOf(row))), beginningOf(row))); err != nil {
 		return err
 	}
 	request.Revision = row.Revision

@@ -63,6 +63,29 @@ func TestTableShowsRowsAsText(t *testing.T) {
 	s.run(exitUsage, `the prefix has invalid UTF-8`, "table", "list", "stock", "\xff")
 }
 
+func TestTableShowsALineBreakAsAnEscape(t *testing.T) {
+	stock, handler := startStock(t)
+	require.NoError(t, stock.Put(t.Context(), "lines", []byte("a\nb")))
+	s := serve(t, handler)
+	s.run(exitOK, `^a\\nb\n$`, "table", "get", "stock", "lines")
+	s.run(exitOK, `lines +3 B +a\\nb\n`, "table", "list", "stock")
+	s.run(exitFailed, `3 B: a\\nb\n`, "table", "delete", "stock", "lines")
+}
+
+func TestTableReachesARowWithABlankKey(t *testing.T) {
+	stock, handler := startStock(t)
+	s := serve(t, handler)
+	for _, key := range []string{"", " "} {
+		s.run(exitFailed, "not found", "table", "delete", "stock", key, "-yes")
+		require.NoError(t, stock.Put(t.Context(), key, []byte("blank")))
+		s.run(exitOK, `"`+key+`" +5 B +blank`, "table", "list", "stock")
+		s.run(exitOK, `^blank\n$`, "table", "get", "stock", key)
+		s.run(exitOK, "Deleted", "table", "delete", "stock", key, "-yes")
+	}
+	require.Equal(t, 3, must(stock.Count(t.Context(), "")))
+	s.run(exitUsage, "TABLE is empty", "table", "get", "", "pear")
+}
+
 func TestTableCommandsNeedTheToken(t *testing.T) {
 	_, handler := startStock(t)
 	s := serve(t, handler)
