@@ -53,6 +53,42 @@ func TestWatchResumesOrStartsOver(t *testing.T) {
 	})
 }
 
+// A session repeats its command with the next leader, so both histories have it, at the same index.
+func TestWatchStartsOverAfterARecoveryFromAnotherHistory(t *testing.T) {
+	withCluster(t, table.Config{}, func(c *cluster) {
+		t := c.t
+		leader, follower, other := c.roles()
+		c.put(leader, "old", 0) // opens the sessions
+		c.put(follower, "old", 0)
+		time.Sleep(time.Second)
+		c.Cut(leader, follower) // the leader still hears the others
+		c.Cut(leader, other)
+		short, cancel := context.WithTimeout(c.ctx, 20*time.Millisecond)
+		defer cancel()
+		require.ErrorIs(t, c.ints(leader).Put(short, "only on the leader", 1), raft.ErrUncertain)
+		done := make(chan error)
+		go func() { done <- c.ints(follower).Put(c.ctx, "in both", 1) }()
+		time.Sleep(20 * time.Millisecond)
+		c.Crash(leader)
+		_ = c.nodes[leader].Close()
+		require.NoError(t, <-done)
+		known := c.first(follower, "", "")
+		require.Equal(t, map[string]int{"old": 0, "in both": 1}, known.State)
+
+		for _, name := range []string{follower, other} {
+			c.Crash(name)
+			_ = c.nodes[name].Close()
+		}
+		_, err := raft.Recover(c.storages[leader], raft.Membership{Voters: []string{leader}})
+		require.NoError(t, err)
+		c.names = nil
+		c.start(c.Restart(leader, nil), nil)
+		resumed := c.first(leader, "", known.Cursor)
+		require.Equal(t, known.Cursor[:16], resumed.Cursor[:16], "the indexes")
+		require.Equal(t, map[string]int{"old": 0, "only on the leader": 1, "in both": 1}, resumed.State)
+	})
+}
+
 func TestWatchOnANodeThatIsCutOff(t *testing.T) {
 	for _, snapshot := range []bool{false, true} {
 		withCluster(t, table.Config{}, func(c *cluster) {
