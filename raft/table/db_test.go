@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -75,5 +76,32 @@ func TestServerCannotBeStoppedByAForeignCommand(t *testing.T) {
 			w.T().Errorf("got %v, want raft.ErrRefused", err)
 		}
 		require.NoError(w.T(), table.Of[int](dbs[1], "t").Put(context.Background(), "k", 1))
+	})
+}
+
+func TestNodeThatNeverHadAMajorityStopsAtOnce(t *testing.T) {
+	withCluster(t, table.Config{}, func(c *cluster) {
+		c.Partition(names[:1], names[1:2], names[2:])
+		c.restartAll(nil)
+		time.Sleep(5 * time.Second)
+		ctx, cancel := context.WithTimeout(c.ctx, 10*time.Second)
+		defer cancel()
+		began := time.Now()
+		require.NoError(c.t, c.nodes["a"].Shutdown(ctx))
+		require.Less(c.t, time.Since(began), 100*time.Millisecond)
+	})
+}
+
+func TestFirstLocalReadWorksInAnOutage(t *testing.T) {
+	withCluster(t, table.Config{}, func(c *cluster) {
+		c.put("a", "k", 1)
+		c.restartAll(nil)
+		time.Sleep(10 * time.Second)
+		c.Partition(names[:1], names[1:2], names[2:])
+		ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+		defer cancel()
+		row, err := c.ints("a").Local().Get(ctx, "k")
+		require.NoError(c.t, err)
+		require.Equal(c.t, 1, row.Value)
 	})
 }
