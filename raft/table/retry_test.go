@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -113,6 +114,46 @@ func TestResponseIsKeptIfItsHandlerFillsTheDB(t *testing.T) {
 		send := g.serve(func() { g.must(put(g, make([]byte, 98<<10))) })
 		if first, second := send(1), send(1); first != http.StatusOK || second != first {
 			g.T().Errorf("the statuses are %d and %d", first, second)
+		}
+	})
+}
+
+func TestLargeResponses(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		t, store := g.T(), g.dbs[0].RetryStore("keys")
+		config := retry.DeduplicateConfig{Store: store, MaxResponse: 1<<20 + 1, Scope: func(*http.Request) string { return "all" }}
+		_, err := retry.NewDeduplicator(config)
+		require.ErrorIs(t, err, retry.ErrInvalid)
+		require.ErrorContains(t, err, "at most 1048576")
+
+		for name, test := range map[string]struct {
+			store             retry.Store
+			limit             int64
+			header, body      int
+			repeated, nErrors int
+		}{
+			"the largest body":   {store, 1 << 20, 0, 1<<20 - 200, http.StatusOK, 0},
+			"the largest header": {store, 1 << 20, 1<<20 - 200, 0, http.StatusOK, 0},
+			"above the limit":    {store, 1 << 20, 0, 3 << 20, http.StatusConflict, 0},
+			"behind a wrapper":   {struct{ retry.Store }{store}, 4 << 20, 0, 3 << 20, http.StatusConflict, 1},
+		} {
+			config.Store, config.MaxResponse = test.store, test.limit
+			d, err := retry.NewDeduplicator(config)
+			require.NoError(t, err)
+			send := func() *httptest.ResponseRecorder {
+				r, w := httptest.NewRequest(http.MethodPost, "/", nil), httptest.NewRecorder()
+				r.Header.Set("Idempotency-Key", `"`+name+`"`)
+				d.Middleware(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+					w.Header().Set("Large", strings.Repeat("x", test.header))
+					_, _ = w.Write(make([]byte, test.body))
+				})).ServeHTTP(w, r)
+				return w
+			}
+			began := time.Now()
+			require.Equal(t, test.body, send().Body.Len(), name)
+			require.Less(t, time.Since(began), 100*time.Millisecond, name)
+			require.EqualValues(t, test.nErrors, d.Stats().StoreErrors, name)
+			require.Equal(t, test.repeated, send().Code, name)
 		}
 	})
 }
