@@ -33,6 +33,23 @@ func TestMistakesAreLoud(t *testing.T) {
 	})
 }
 
+func TestNameThatNoOperatorCouldReachIsRefused(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		for _, name := range []string{"", " ", "a\xff", "a\uFFFD", "a\x00"} {
+			rows := table.Of[int](g.dbs[0], name)
+			_, err := rows.Update(g.ctx, "k", increment)
+			for _, err := range []error{err, rows.Put(g.ctx, "k", 1)} {
+				require.ErrorIs(g.T(), err, raft.ErrDropped)
+				require.ErrorContains(g.T(), err, "the name is blank, or has invalid UTF-8")
+			}
+		}
+		g.must(table.Of[int](g.dbs[0], "Äpfel und Birnen").Put(g.ctx, "k", 1))
+		_, err := g.dbs[0].RetryStore("").Claim(g.ctx, "k", []byte("claim"), time.Second) // it is no table
+		g.must(err)
+		g.want(g.dbs[0].Stats().Rows, "map[Äpfel und Birnen:1]")
+	})
+}
+
 func TestFull(t *testing.T) {
 	withCluster(t, table.Config{MaxBytes: 300}, func(c *cluster) {
 		c.put("a", "1", 1)
