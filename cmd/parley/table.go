@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"math"
 	"strings"
 
@@ -89,6 +90,10 @@ func (a *app) getRow(ctx context.Context, args []string) error {
 	if a.json {
 		return printJSON(a, row)
 	}
+	if !a.onTerminal {
+		_, err := io.WriteString(a.stdout, valueOf(row))
+		return err
+	}
 	return a.printResult(withEscapedLines(valueOf(row)))
 }
 
@@ -96,6 +101,9 @@ func (a *app) exportRows(ctx context.Context, args []string) error {
 	request, err := a.rowsRequest(args[:1])
 	if err != nil {
 		return err
+	}
+	if args[1] == "-" {
+		a.stdout = a.jsonOutput()
 	}
 	return save(ctx, a, args[1], download[adminapi.RowsRequest]{"export", adminapi.PathExportRows, request})
 }

@@ -14,6 +14,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/iotest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -50,6 +51,7 @@ func startStock(t *testing.T) (table.Table[[]byte], http.Handler) {
 func TestTableShowsRowsAsText(t *testing.T) {
 	_, handler := startStock(t)
 	s := serve(t, handler)
+	s.onTerminal = true
 	s.run(exitOK, `(?s)Tables db: 439 B of .* used.*stock +3`, "table")
 	require.NotContains(t, s.run(exitOK, `(?s)Tables db.*stock +3`, "status"), "pear")
 	require.NotContains(t, s.run(exitOK, `(?s)3 rows.*pear +11 B +\{"count":2\}.*\\x1b\[2J\\xff`, "table", "list", "stock"), "\x1b")
@@ -59,7 +61,7 @@ func TestTableShowsRowsAsText(t *testing.T) {
 	s.run(exitOK, `^\\x1b\[2J\\xff\n$`, "table", "get", "stock", hostileKey)
 	s.run(exitOK, `"valueBase64":"G1sySv8="`, "table", "get", "stock", hostileKey, "-json")
 	s.run(exitFailed, `not found: "apple" in "stock"`, "table", "get", "stock", "apple")
-	s.run(exitFailed, `"stok" has no rows`, "table", "list", "stok")
+	s.run(exitFailed, `^parley: the table "stok" has no rows: check its name in the list of tables\n$`, "table", "list", "stok")
 	s.run(exitUsage, `the prefix has invalid UTF-8`, "table", "list", "stock", "\xff")
 }
 
@@ -67,9 +69,47 @@ func TestTableShowsALineBreakAsAnEscape(t *testing.T) {
 	stock, handler := startStock(t)
 	require.NoError(t, stock.Put(t.Context(), "lines", []byte("a\nb")))
 	s := serve(t, handler)
+	s.onTerminal = true
 	s.run(exitOK, `^a\\nb\n$`, "table", "get", "stock", "lines")
 	s.run(exitOK, `lines +3 B +a\\nb\n`, "table", "list", "stock")
 	s.run(exitFailed, `3 B: a\\nb\n`, "table", "delete", "stock", "lines")
+}
+
+func TestTableGetWritesTheExactBytesToAPipe(t *testing.T) {
+	stock, handler := startStock(t)
+	s := serve(t, handler)
+	for _, value := range []string{"", "a\r\nb\n", "\xff\x00", "\x7f\u009b\ufffd", `"\n"`} {
+		require.NoError(t, stock.Put(t.Context(), "k", []byte(value)))
+		require.Equal(t, value, s.run(exitOK, "", "table", "get", "stock", "k"))
+	}
+}
+
+func TestJSONCannotControlATerminal(t *testing.T) {
+	const value, escaped = "ä\x7f\u009b\u202e\U000e0041", `"ä\u007f\u009b\u202e\udb40\udc41"`
+	db, handler := startDB(t, nil)
+	require.NoError(t, table.Of[[]byte](db, "t").Put(t.Context(), "k", []byte(value)))
+	pipe := serve(t, handler)
+	terminal := pipe
+	terminal.onTerminal = true
+	for _, line := range []string{"table export t -", "table get t k -json", "table list t -json"} {
+		t.Run(line, func(t *testing.T) {
+			exact, shown := pipe.run(exitOK, value, strings.Fields(line)...), terminal.run(exitOK, "", strings.Fields(line)...)
+			require.Contains(t, shown, escaped)
+			require.JSONEq(t, exact, shown)
+			var inPieces strings.Builder
+			must(io.Copy(&printableJSON{w: &inPieces}, iotest.OneByteReader(strings.NewReader(exact))))
+			require.Equal(t, shown, inPieces.String())
+		})
+	}
+}
+
+func TestTableReachesATableWithAnOddName(t *testing.T) {
+	db, handler := startDB(t, nil)
+	s := serve(t, handler)
+	for _, name := range []string{" a ", "-x", "a\nb"} {
+		require.NoError(t, table.Of[int](db, name).Put(t.Context(), "k", 7))
+		s.run(exitOK, "^7$", "table", "get", "--", name, "k")
+	}
 }
 
 func TestTableReachesARowWithABlankKey(t *testing.T) {
@@ -79,7 +119,7 @@ func TestTableReachesARowWithABlankKey(t *testing.T) {
 		s.run(exitFailed, "not found", "table", "delete", "stock", key, "-yes")
 		require.NoError(t, stock.Put(t.Context(), key, []byte("blank")))
 		s.run(exitOK, `"`+key+`" +5 B +blank`, "table", "list", "stock")
-		s.run(exitOK, `^blank\n$`, "table", "get", "stock", key)
+		s.run(exitOK, `^blank$`, "table", "get", "stock", key)
 		s.run(exitOK, "Deleted", "table", "delete", "stock", key, "-yes")
 	}
 	require.Equal(t, 3, must(stock.Count(t.Context(), "")))
