@@ -66,6 +66,7 @@ step_long() {
 	SIM_SEEDS=20 go -C metrics/prometheus test -count=1 -timeout 1h -run 'SlowLeaderIsNamed|SlowFollower|OneStall' .
 	with_more_memory go test -count=1 -timeout 1h ./pbft/internal/core -exhaustive
 	go test -count=1 -timeout 1h ./server -run AcrossRestarts -long
+	go test -count=1 -timeout 1h ./raft/table -long
 	go test -count=1 ./admin -run '^TestStatusOfManyGroups$' -groups 1500
 	go test -count=1 ./crdt/replicate -run Enumerated -exhaustive
 	go test -count=1 -timeout 1h ./gossip -run '^TestLivesOfFewReplicas$' -exhaustive

@@ -24,7 +24,7 @@ func TestHotKey(t *testing.T) {
 func hotKey(t *testing.T, n int) {
 	withCluster(t, table.Config{}, func(c *cluster) {
 		leader, follower, other := c.roles()
-		entries, end := c.nodes[leader].Status().Last, time.Now().Add(5*time.Second)
+		entries, end := c.nodes[leader].Status().Last, time.Now().Add(sized(2500*time.Millisecond, 5*time.Second))
 		var done [3]atomic.Int64
 		var mu sync.Mutex
 		var slowest time.Duration
@@ -56,7 +56,8 @@ func TestCounterAt400RequestsASecond(t *testing.T) {
 	withGroup(t, table.Config{}, func(g *group) {
 		var ok, uncertain, late atomic.Int64
 		var requests sync.WaitGroup
-		for i := range 4000 {
+		n := sized(1200, 4000)
+		for i := range n {
 			time.Sleep(2500 * time.Microsecond)
 			requests.Go(func() {
 				ctx, cancel := context.WithTimeout(g.ctx, time.Second)
@@ -64,15 +65,15 @@ func TestCounterAt400RequestsASecond(t *testing.T) {
 				if _, err := g.ints(i%3).Update(ctx, "n", increment); errors.Is(err, raft.ErrUncertain) {
 					uncertain.Add(1)
 				} else if err == nil {
-					if ok.Add(1); i >= 2000 {
+					if ok.Add(1); i >= n/2 {
 						late.Add(1)
 					}
 				}
 			})
 		}
 		requests.Wait()
-		if ok.Load() != 4000 {
-			g.T().Errorf("%d of 4000 have succeeded, %d of the last 2000; %d are uncertain", ok.Load(), late.Load(), uncertain.Load())
+		if int(ok.Load()) != n {
+			g.T().Errorf("%d of %d have succeeded, %d of the second half; %d are uncertain", ok.Load(), n, late.Load(), uncertain.Load())
 		}
 	})
 }
@@ -127,7 +128,8 @@ func TestUpdatesCountOnceUnderFaults(t *testing.T) {
 	withGroup(t, table.Config{}, func(g *group) {
 		var mu sync.Mutex
 		var callers sync.WaitGroup
-		seen, highest, uncertain, end := map[int]bool{}, 0, 0, time.Now().Add(20*time.Second)
+		partitions := sized(2, 4)
+		seen, highest, uncertain, end := map[int]bool{}, 0, 0, time.Now().Add(time.Duration(partitions)*5*time.Second)
 		for i := range 24 {
 			callers.Go(func() {
 				for r := g.Rand(fmt.Sprint(i)); time.Now().Before(end); time.Sleep(time.Duration(r.IntN(40)) * time.Millisecond) {
@@ -149,7 +151,7 @@ func TestUpdatesCountOnceUnderFaults(t *testing.T) {
 				}
 			})
 		}
-		for i := range 4 {
+		for i := range partitions {
 			time.Sleep(2 * time.Second)
 			g.Partition([]string{g.names[i%3]}, []string{g.names[(i+1)%3], g.names[(i+2)%3]})
 			time.Sleep(2500 * time.Millisecond)

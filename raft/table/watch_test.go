@@ -222,9 +222,10 @@ func TestOneValueDoesNotStopTheCluster(t *testing.T) {
 // Each client needs a second to receive 40 MiB. A node with 1,000 of them would need 40 GiB at once.
 func TestWatchersThatAllStartOverDoNotAllHoldACopy(t *testing.T) {
 	withGroup(t, table.Config{}, func(g *group) {
-		rows := table.Of[[]byte](g.dbs[0], "t")
+		rows, divisor := table.Of[[]byte](g.dbs[0], "t"), sized(64, 1)
+		require.True(g.T(), table.ShrinkRoomForStates(g.dbs[0], divisor))
 		for i := range 40 {
-			g.must(rows.Put(g.ctx, fmt.Sprint(i), make([]byte, 1<<20)))
+			g.must(rows.Put(g.ctx, fmt.Sprint(i), make([]byte, 1<<20/divisor)))
 		}
 		var mu sync.Mutex
 		var watchers sync.WaitGroup
