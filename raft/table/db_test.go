@@ -109,6 +109,28 @@ func TestNodeThatNeverHadAMajorityStopsAtOnce(t *testing.T) {
 	})
 }
 
+func TestWatchDoesNotDelayAStopWithoutMajority(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		last := make(chan error, 1)
+		watch := func() {
+			var err error
+			for _, err = range g.ints(1).Watch(g.ctx, "", "") {
+			}
+			last <- err
+		}
+		go watch()
+		time.Sleep(time.Second)
+		g.Partition(names[:1], names[1:2], names[2:])
+		time.Sleep(4 * time.Second)
+		began := time.Now()
+		g.want(g.nodes[1].Shutdown(g.ctx), nil)
+		require.ErrorIs(g.T(), <-last, raft.ErrClosed)
+		watch()
+		require.ErrorIs(g.T(), <-last, raft.ErrClosed, "a watch that begins after the stop")
+		require.Less(g.T(), time.Since(began), 100*time.Millisecond)
+	})
+}
+
 func TestFirstLocalReadWorksInAnOutage(t *testing.T) {
 	withCluster(t, table.Config{}, func(c *cluster) {
 		c.put("a", "k", 1)
