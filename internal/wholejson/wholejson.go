@@ -73,6 +73,16 @@ func Marshal(pointer any) (data []byte, err error) {
 	return data, nil
 }
 
+// IsTextOf reports whether text is exactly the JSON of the value that pointer points to. It calls no method of the
+// program, so it returns false for a type that has one for JSON, and also in doubt.
+func IsTextOf(text string, pointer any) bool {
+	if !factsOf(reflect.TypeOf(pointer).Elem()).isPlain {
+		return false
+	}
+	data, err := Unchecked(pointer)
+	return err == nil && string(data) == text
+}
+
 // hasReplacement reports whether data may have the character that encoding/json writes for invalid UTF-8.
 func hasReplacement(data []byte) bool {
 	return bytes.Contains(data, []byte(`\ufffd`)) || bytes.Contains(data, []byte("\ufffd"))
