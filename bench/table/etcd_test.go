@@ -23,11 +23,29 @@ func (m etcdClient) put(ctx context.Context, key, value string) error {
 }
 
 func (m etcdClient) get(ctx context.Context, key string) (string, error) {
-	r, err := m.c.Get(ctx, key)
+	return valueOf(m.c.Get(ctx, key))
+}
+
+func (m etcdClient) getLocal(ctx context.Context, key string) (string, error) {
+	return valueOf(m.c.Get(ctx, key, clientv3.WithSerializable()))
+}
+
+func valueOf(r *clientv3.GetResponse, err error) (string, error) {
 	if err != nil || len(r.Kvs) == 0 {
 		return "", err
 	}
 	return string(r.Kvs[0].Value), nil
+}
+
+func (m etcdClient) scan(ctx context.Context, prefix string) (values []string, err error) {
+	r, err := m.c.Get(ctx, prefix, clientv3.WithPrefix())
+	if err != nil {
+		return nil, err
+	}
+	for _, kv := range r.Kvs {
+		values = append(values, string(kv.Value))
+	}
+	return values, nil
 }
 
 func (m etcdClient) update(ctx context.Context, key string, f func(string) string) error {

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -33,6 +34,21 @@ func (p tables) put(ctx context.Context, key, value string) error {
 func (p tables) get(ctx context.Context, key string) (string, error) {
 	r, err := p.plain.Get(ctx, key)
 	return string(r.Value), err
+}
+
+func (p tables) getLocal(ctx context.Context, key string) (string, error) {
+	r, err := p.plain.Local().Get(ctx, key)
+	return string(r.Value), err
+}
+
+func (p tables) scan(ctx context.Context, prefix string) (values []string, _ error) {
+	for r, err := range p.plain.Scan(ctx, prefix, "") {
+		if err != nil {
+			return nil, err
+		}
+		values = append(values, string(r.Value))
+	}
+	return values, nil
 }
 
 func (p tables) update(ctx context.Context, key string, f func(string) string) error {
@@ -125,6 +141,30 @@ func (h *byHand) get(ctx context.Context, key string) (string, error) {
 	err := h.s.Node.Barrier(ctx)
 	value, _ := h.local(key)
 	return value, err
+}
+
+func (h *byHand) getLocal(_ context.Context, key string) (string, error) {
+	value, _ := h.local(key)
+	return value, nil
+}
+
+func (h *byHand) scan(ctx context.Context, prefix string) (values []string, err error) {
+	if err := h.s.Node.Barrier(ctx); err != nil {
+		return nil, err
+	}
+	h.mu.RLock()
+	defer h.mu.RUnlock()
+	var found []string
+	for key := range h.rows {
+		if strings.HasPrefix(key, prefix) {
+			found = append(found, key)
+		}
+	}
+	slices.Sort(found)
+	for _, key := range found {
+		values = append(values, h.rows[key])
+	}
+	return values, nil
 }
 
 func (h *byHand) update(ctx context.Context, key string, f func(string) string) error {

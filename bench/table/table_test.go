@@ -2,9 +2,13 @@
 // Each has three members in one process, on loopback and on disk, with default settings and without TLS.
 // The column "by-hand" is the plainest map on a server, whose watch sends only the newest value.
 //
-// The calls go to the members in turn, and use 1,000 keys. All reads are linearizable. Plain values have
-// 100 bytes. JSON values are a struct of about 200 bytes, which the callers of etcd and of the plain map
-// encode themselves. A run lasts 0.6 s. Processor time and allocations are those of all three members.
+// The calls go to the members in turn, and use 1,000 keys. Reads are linearizable, except in GetLocal. Plain
+// values have 100 bytes. JSON values are a struct of about 200 bytes, which the callers of etcd and of the plain
+// map encode themselves. A run for a rate lasts 0.6 s. Processor time is that of all three members.
+//
+// Another benchmark shows how the cost of each call grows from 100 rows to a million, on one node:
+//
+//	go test ./raft/table -run '^$' -bench Rows
 package table
 
 import (
@@ -53,6 +57,10 @@ type item struct {
 type store interface {
 	put(ctx context.Context, key, value string) error
 	get(ctx context.Context, key string) (string, error)
+	// getLocal asks no other member.
+	getLocal(ctx context.Context, key string) (string, error)
+	// scan returns the values of the keys with a prefix, in the order of the keys.
+	scan(ctx context.Context, prefix string) ([]string, error)
 	// update reads, and writes if the key has not changed. It repeats that until it succeeds.
 	update(ctx context.Context, key string, f func(string) string) error
 	// watch calls ready when it is established, and seen for each new value.
@@ -159,6 +167,15 @@ func putJSON(ctx context.Context, m member, _, n int) error {
 	return m.putOrder(ctx, keyOf(n), someOrder)
 }
 
+// fill puts all keys.
+func fill(b *testing.B, members []member, put call) {
+	var filling errgroup.Group
+	for n := range keys {
+		filling.Go(func() error { return put(b.Context(), members[n%3], 0, n) })
+	}
+	require.NoError(b, filling.Wait())
+}
+
 // compareCalls measures a call for plain values and one for JSON, on members that have all keys.
 func compareCalls(b *testing.B, plain, encoded call) {
 	for _, kind := range []struct {
@@ -167,11 +184,7 @@ func compareCalls(b *testing.B, plain, encoded call) {
 	}{{"plain", putPlain, plain}, {"JSON", putJSON, encoded}} {
 		for _, callers := range []int{1, 64} {
 			compare(b, fmt.Sprintf("values=%s/callers=%d", kind.name, callers), func(b *testing.B, members []member) {
-				var filling errgroup.Group
-				for n := range keys {
-					filling.Go(func() error { return kind.fill(b.Context(), members[n%3], 0, n) })
-				}
-				require.NoError(b, filling.Wait())
+				fill(b, members, kind.fill)
 				measure(b, callers, func(c, i int) error { return kind.call(b.Context(), members[(c+i)%3], c, c+64*i) })
 			})
 		}
@@ -193,6 +206,39 @@ func BenchmarkGet(b *testing.B) {
 			err = fmt.Errorf("got %v", got)
 		}
 		return err
+	})
+}
+
+// BenchmarkGetLocal reads plain values on one goroutine from a follower, which asks no other member. That is
+// Table.Local for raft/table, and a serializable read for etcd. The plain map returns its string without a copy.
+func BenchmarkGetLocal(b *testing.B) {
+	compare(b, "values=plain", func(b *testing.B, members []member) {
+		fill(b, members, putPlain)
+		_, err := members[1].get(b.Context(), keyOf(0)) // the follower catches up
+		require.NoError(b, err)
+		var all [keys]string
+		for n := range all {
+			all[n] = keyOf(n)
+		}
+		for n, ctx := 0, b.Context(); b.Loop(); n++ {
+			if got, err := members[1].getLocal(ctx, all[n%keys]); err != nil || got != plainValue {
+				b.Fatal(got, err)
+			}
+		}
+	})
+}
+
+// BenchmarkScan reads the 100 plain values whose keys have a prefix. The plain map sorts those keys for each call.
+func BenchmarkScan(b *testing.B) {
+	compare(b, "rows=100/callers=64", func(b *testing.B, members []member) {
+		fill(b, members, putPlain)
+		measure(b, 64, func(c, i int) error {
+			got, err := members[(c+i)%3].scan(b.Context(), fmt.Sprint("key/0", (c+i)%10))
+			if err == nil && len(got) != 100 {
+				err = fmt.Errorf("got %d values", len(got))
+			}
+			return err
+		})
 	})
 }
 
