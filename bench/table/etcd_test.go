@@ -6,6 +6,7 @@ import (
 	"net"
 	"net/url"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -87,7 +88,7 @@ func (m etcdClient) watch(ctx context.Context, key string, ready, seen func()) {
 	}
 }
 
-func startEtcd(b *testing.B) (members []member) {
+func startEtcd(b testing.TB) (members []member) {
 	var urls [6][]url.URL // for the peers, and then for the clients
 	var listeners [6]net.Listener
 	for i := range urls {
@@ -113,13 +114,15 @@ func startEtcd(b *testing.B) (members []member) {
 		})
 	}
 	require.NoError(b, starts.Wait())
+	var closing sync.WaitGroup // each Close waits a second for its peers
+	b.Cleanup(closing.Wait)
 	for i, e := range all {
 		<-e.Server.ReadyNotify()
 		client := v3client.New(e.Server)
 		b.Cleanup(func() {
 			go client.Close()   // it can block for the same reason as a watch
 			e.Server.HardStop() // Close alone would wait for a transfer of the leadership
-			e.Close()
+			closing.Go(e.Close)
 		})
 		if members = append(members, withJSON{etcdClient{client}}); e.Server.Leader() == e.Server.MemberID() {
 			members[0], members[i] = members[i], members[0]

@@ -196,7 +196,7 @@ func (h *byHand) watch(ctx context.Context, key string, ready, seen func()) {
 	}
 }
 
-func startTables(b *testing.B) []member {
+func startTables(b testing.TB) []member {
 	return startServers(b, func(start func(raft.StateMachine) *server.Server) member {
 		db := table.New(table.Config{})
 		start(db.StateMachine())
@@ -204,7 +204,7 @@ func startTables(b *testing.B) []member {
 	})
 }
 
-func startByHand(b *testing.B) []member {
+func startByHand(b testing.TB) []member {
 	return startServers(b, func(start func(raft.StateMachine) *server.Server) member {
 		h := &byHand{rows: map[string]string{}, changed: make(chan struct{})}
 		h.s = start(h)
@@ -212,13 +212,13 @@ func startByHand(b *testing.B) []member {
 	})
 }
 
-func listen(b *testing.B) net.Listener {
+func listen(b testing.TB) net.Listener {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(b, err)
 	return l
 }
 
-func startServers(b *testing.B, newMember func(start func(raft.StateMachine) *server.Server) member) (members []member) {
+func startServers(b testing.TB, newMember func(start func(raft.StateMachine) *server.Server) member) (members []member) {
 	names, listeners := []string{"a", "b", "c"}, []net.Listener{listen(b), listen(b), listen(b)}
 	var seeds []string
 	for _, l := range listeners {

@@ -1,6 +1,7 @@
 // Package table compares raft/table with embedded etcd 3.7, which is called through its in-process client.
 // Each has three members in one process, on loopback and on disk, with default settings and without TLS.
-// The column "by-hand" is the plainest map on a server, whose watch sends only the newest value.
+// The column "by-hand" is the plainest map on a server, whose watch sends only the newest value. One
+// implementation runs at a time, and its members serve all rows of one table.
 //
 // The calls go to the members in turn, and use 1,000 keys. Reads are linearizable, except in GetLocal. Plain
 // values have 100 bytes. JSON values are a struct of about 200 bytes, which the callers of etcd and of the plain
@@ -115,12 +116,44 @@ func (m withJSON) updateOrder(ctx context.Context, key string, f func(*order)) e
 
 func keyOf(n int) string { return fmt.Sprintf("key/%04d", n%keys) }
 
-// compare runs f with new members of each implementation.
-func compare(b *testing.B, row string, f func(b *testing.B, members []member)) {
-	b.Run(row+"/impl=parley", func(b *testing.B) { f(b, startTables(b)) })
-	b.Run(row+"/impl=etcd", func(b *testing.B) { f(b, startEtcd(b)) })
-	b.Run(row+"/impl=by-hand/without=order, expiry and history", func(b *testing.B) { f(b, startByHand(b)) })
+// A row is one line of a table of results.
+type row struct {
+	name string
+	run  func(b *testing.B, members []member)
 }
+
+// compare runs the rows with new members of each implementation. The rows share them, because a start takes
+// much longer than a run.
+func compare(b *testing.B, rows ...row) {
+	for _, impl := range []struct {
+		name  string
+		start func(testing.TB) []member
+	}{{"parley", startTables}, {"etcd", startEtcd}, {"by-hand/without=order, expiry and history", startByHand}} {
+		var members []member
+		shared := &lifetime{table: b}
+		for _, r := range rows {
+			b.Run(r.name+"/impl="+impl.name, func(b *testing.B) {
+				if shared.TB = b; members == nil {
+					members = impl.start(shared)
+				}
+				r.run(b, members)
+			})
+		}
+		for _, cleanup := range slices.Backward(shared.cleanups) {
+			cleanup()
+		}
+	}
+}
+
+// A lifetime lets members outlast the row that has started them.
+type lifetime struct {
+	testing.TB // the row
+	table      *testing.B
+	cleanups   []func()
+}
+
+func (l *lifetime) TempDir() string  { return l.table.TempDir() }
+func (l *lifetime) Cleanup(f func()) { l.cleanups = append(l.cleanups, f) }
 
 // measure lets each caller repeat a call, and returns how many calls there were.
 func measure(b *testing.B, callers int, call func(caller, i int) error) int {
@@ -128,6 +161,7 @@ func measure(b *testing.B, callers int, call func(caller, i int) error) int {
 	if testing.Short() {
 		length /= 100
 	}
+	runtime.GC() // of earlier runs
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
 	times, used := make([][]time.Duration, callers), processor.Time(b)
@@ -178,17 +212,19 @@ func fill(b *testing.B, members []member, put call) {
 
 // compareCalls measures a call for plain values and one for JSON, on members that have all keys.
 func compareCalls(b *testing.B, plain, encoded call) {
+	var rows []row
 	for _, kind := range []struct {
 		name       string
 		fill, call call
 	}{{"plain", putPlain, plain}, {"JSON", putJSON, encoded}} {
 		for _, callers := range []int{1, 64} {
-			compare(b, fmt.Sprintf("values=%s/callers=%d", kind.name, callers), func(b *testing.B, members []member) {
+			rows = append(rows, row{fmt.Sprintf("values=%s/callers=%d", kind.name, callers), func(b *testing.B, members []member) {
 				fill(b, members, kind.fill)
 				measure(b, callers, func(c, i int) error { return kind.call(b.Context(), members[(c+i)%3], c, c+64*i) })
-			})
+			}})
 		}
 	}
+	compare(b, rows...)
 }
 
 func BenchmarkPut(b *testing.B) { compareCalls(b, putPlain, putJSON) }
@@ -212,7 +248,7 @@ func BenchmarkGet(b *testing.B) {
 // BenchmarkGetLocal reads plain values on one goroutine from a follower, which asks no other member. That is
 // Table.Local for raft/table, and a serializable read for etcd. The plain map returns its string without a copy.
 func BenchmarkGetLocal(b *testing.B) {
-	compare(b, "values=plain", func(b *testing.B, members []member) {
+	compare(b, row{"values=plain", func(b *testing.B, members []member) {
 		fill(b, members, putPlain)
 		_, err := members[1].get(b.Context(), keyOf(0)) // the follower catches up
 		require.NoError(b, err)
@@ -225,12 +261,12 @@ func BenchmarkGetLocal(b *testing.B) {
 				b.Fatal(got, err)
 			}
 		}
-	})
+	}})
 }
 
 // BenchmarkScan reads the 100 plain values whose keys have a prefix. The plain map sorts those keys for each call.
 func BenchmarkScan(b *testing.B) {
-	compare(b, "rows=100/callers=64", func(b *testing.B, members []member) {
+	compare(b, row{"rows=100/callers=64", func(b *testing.B, members []member) {
 		fill(b, members, putPlain)
 		measure(b, 64, func(c, i int) error {
 			got, err := members[(c+i)%3].scan(b.Context(), fmt.Sprint("key/0", (c+i)%10))
@@ -239,7 +275,7 @@ func BenchmarkScan(b *testing.B) {
 			}
 			return err
 		})
-	})
+	}})
 }
 
 // BenchmarkUpdate lets each caller read a key of its own, and write it if it has not changed.
@@ -254,25 +290,27 @@ func BenchmarkUpdate(b *testing.B) {
 // BenchmarkHotKey lets all callers increment one key. The two calls differ only for raft/table.
 func BenchmarkHotKey(b *testing.B) {
 	increment := func(old string) string {
-		n, _ := strconv.Atoi(old) // a missing key counts as 0
+		n, _ := strconv.Atoi(old) // the count at the end finds an error
 		return strconv.Itoa(n + 1)
 	}
-	run := func(name string, callers int, update func(member, context.Context, string, func(string) string) error) {
-		compare(b, fmt.Sprintf("call=%s/callers=%d", name, callers), func(b *testing.B, members []member) {
+	rowOf := func(name string, callers int, update func(member, context.Context, string, func(string) string) error) row {
+		return row{fmt.Sprintf("call=%s/callers=%d", name, callers), func(b *testing.B, members []member) {
+			require.NoError(b, members[0].put(b.Context(), "hot", "0"))
 			n := measure(b, callers, func(c, _ int) error { return update(members[c%3], b.Context(), "hot", increment) })
 			got, err := members[1].get(b.Context(), "hot")
 			require.NoError(b, err)
 			require.Equal(b, strconv.Itoa(n), got)
-		})
+		}}
 	}
-	run("Atomically", 16, member.transact)
-	run("Update", 64, member.update)
+	compare(b, rowOf("Atomically", 16, member.transact), rowOf("Update", 64, member.update))
 }
 
 // BenchmarkWatch measures from the call of a put on the leader until the last watcher on a follower has the value.
 func BenchmarkWatch(b *testing.B) {
+	var rows []row
 	for _, watchers := range []int{1, 1000} {
-		compare(b, fmt.Sprint("watchers=", watchers), func(b *testing.B, members []member) {
+		rows = append(rows, row{fmt.Sprint("watchers=", watchers), func(b *testing.B, members []member) {
+			key := fmt.Sprint("watched/", time.Now().UnixNano()) // no earlier run has written it
 			ctx, stop := context.WithTimeout(b.Context(), time.Minute)
 			var ready, running sync.WaitGroup
 			defer running.Wait()
@@ -282,7 +320,7 @@ func BenchmarkWatch(b *testing.B) {
 			ready.Add(watchers)
 			for range watchers {
 				running.Go(func() {
-					members[1].watch(ctx, "watched", sync.OnceFunc(ready.Done), func() {
+					members[1].watch(ctx, key, sync.OnceFunc(ready.Done), func() {
 						if count.Add(1)%int64(watchers) == 0 {
 							allHaveSeen <- struct{}{}
 						}
@@ -292,7 +330,7 @@ func BenchmarkWatch(b *testing.B) {
 			ready.Wait()
 			var puts errgroup.Group
 			measure(b, 1, func(_, i int) error {
-				puts.Go(func() error { return members[0].put(ctx, "watched", fmt.Sprint(i, plainValue)) })
+				puts.Go(func() error { return members[0].put(ctx, key, fmt.Sprint(i, plainValue)) })
 				select {
 				case <-allHaveSeen:
 					return nil
@@ -301,6 +339,7 @@ func BenchmarkWatch(b *testing.B) {
 				}
 			})
 			require.NoError(b, puts.Wait())
-		})
+		}})
 	}
+	compare(b, rows...)
 }
