@@ -1,7 +1,7 @@
 // Package table compares raft/table with embedded etcd 3.7, which is called through its in-process client.
 // Each has three members in one process, on loopback and on disk, with default settings and without TLS.
 // The column "by-hand" is the plainest map on a server, whose watch sends only the newest value. One
-// implementation runs at a time, and its members serve all rows of one table.
+// implementation runs at a time, and its members serve all rows of one benchmark.
 //
 // The calls go to the members in turn, and use 1,000 keys. Reads are linearizable, except in GetLocal. Plain
 // values have 100 bytes. JSON values are a struct of about 200 bytes, which the callers of etcd and of the plain
