@@ -20,6 +20,7 @@ var headlines = []headline{
 	{"kv on Pebble: writes to 1M keys, 64 clients", "etcd", "quorum", "Put", "keys=1000000, clients=64 | op/s"},
 	{"kv on Pebble: reads of 1M keys, 64 clients", "etcd", "quorum", "Get", "keys=1000000, clients=64 | op/s"},
 	{"raft: commands of 16 bytes on disk, with snapshots, 64 callers", "etcd/raft with encoded messages, hashicorp/raft, dragonboat", "raft", "ProposeOnDisk", "size=16, callers=64 | op/s"},
+	{"raft/table: puts of JSON values, 64 callers", "embedded etcd", "table", "Put", "values=JSON, callers=64 | op/s"},
 	{"Server.Propose: 70 ms apart, 1,024 callers on a follower", "etcd", "network", "ServerPropose", "rtt=70ms, callers=1024, on=follower | commands/s"},
 	{"gossip: detect a crash, 64 simulated nodes", "memberlist", "gossip", "OneCrashes", "nodes=64, limit=120s | s"},
 	{"ring: find the owner among 100 nodes", "five libraries", "ring", "Owner", "nodes=100 | time"},
