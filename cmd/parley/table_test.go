@@ -106,10 +106,13 @@ func TestJSONCannotControlATerminal(t *testing.T) {
 func TestTableReachesATableWithAnOddName(t *testing.T) {
 	db, handler := startDB(t, nil)
 	s := serve(t, handler)
-	for _, name := range []string{" a ", "-x", "a\nb"} {
+	for _, name := range []string{"", " ", " a ", "-x", "a\nb"} {
 		require.NoError(t, table.Of[int](db, name).Put(t.Context(), "k", 7))
 		s.run(exitOK, "^7$", "table", "get", "--", name, "k")
+		s.run(exitOK, `k +1 B +7`, "table", "list", "--", name)
 	}
+	s.run(exitOK, `"" +1`, "table", "list")
+	s.run(exitOK, "Deleted", "table", "delete", "", "k", "-yes")
 }
 
 func TestTableReachesARowWithABlankKey(t *testing.T) {
@@ -123,7 +126,7 @@ func TestTableReachesARowWithABlankKey(t *testing.T) {
 		s.run(exitOK, "Deleted", "table", "delete", "stock", key, "-yes")
 	}
 	require.Equal(t, 3, must(stock.Count(t.Context(), "")))
-	s.run(exitUsage, "TABLE is empty", "table", "get", "", "pear")
+	s.run(exitFailed, "not found", "table", "get", "", "pear")
 }
 
 func TestTableCommandsNeedTheToken(t *testing.T) {
@@ -163,7 +166,7 @@ func TestTableRoutesRefuseUnclearRequests(t *testing.T) {
 		{adminapi.PathRow, `{"table":"stock","key":"a","keyBase64":"YQ=="}`, "both key"},
 		{adminapi.PathRow, `{"table":"stock","key":"\ud800"}`, "keyBase64"},
 		{adminapi.PathRow, `{"table":"stock","key":"pear","revision":"1"}`, "does not take the field revision"},
-		{adminapi.PathRows, `{}`, "name of the table"},
+		{adminapi.PathRows, `{"table":"\ud800"}`, "name of the table"},
 		{adminapi.PathRows, `{"table":"stock","limit":-1}`, "limit is -1"},
 		{adminapi.PathExportRows, `{"table":"stock","limit":1}`, "does not take the field limit"},
 	} {

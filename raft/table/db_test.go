@@ -35,16 +35,16 @@ func TestMistakesAreLoud(t *testing.T) {
 
 func TestNameThatNoOperatorCouldReachIsRefused(t *testing.T) {
 	withGroup(t, table.Config{}, func(g *group) {
-		for _, name := range []string{"", " ", "a\xff", "a\uFFFD", "a\x00"} {
+		for _, name := range []string{"a\xff", "a\uFFFD", "a\x00"} {
 			rows := table.Of[int](g.dbs[0], name)
 			_, err := rows.Update(g.ctx, "k", increment)
 			for _, err := range []error{err, rows.Put(g.ctx, "k", 1)} {
 				require.ErrorIs(g.T(), err, raft.ErrDropped)
-				require.ErrorContains(g.T(), err, "the name is blank, or has invalid UTF-8")
+				require.ErrorContains(g.T(), err, "the name has invalid UTF-8")
 			}
 		}
 		g.must(table.Of[int](g.dbs[0], "Äpfel und Birnen").Put(g.ctx, "k", 1))
-		_, err := g.dbs[0].RetryStore("").Claim(g.ctx, "k", []byte("claim"), time.Second) // it is no table
+		_, err := g.dbs[0].RetryStore("a\xff").Claim(g.ctx, "k", []byte("claim"), time.Second) // it is no table
 		g.must(err)
 		g.want(g.dbs[0].Stats().Rows, "map[Äpfel und Birnen:1]")
 	})
