@@ -138,7 +138,7 @@ func TestTableCommandsNeedTheToken(t *testing.T) {
 	}
 }
 
-// An answer is typed by an operator who first lets something else happen.
+// An answerAfter calls its function, and then answers "yes" as an operator would.
 type answerAfter func()
 
 func (f answerAfter) Read(p []byte) (int, error) {

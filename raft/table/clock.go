@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// A clock measures the monotonic time in which this node has known a leader. Without one, nobody can renew
+// A clock measures the monotonic time in which this node has known a leader. Without one, no caller can renew
 // a row. It runs on followers too, so that each later leader leaves out an outage. The zero value is stopped.
 type clock struct {
 	mu      sync.Mutex
