@@ -13,7 +13,7 @@ var backlogSize = flag.Uint64("group.backlog", 16_000, "the `number` of messages
 // settleNext settles the next message that can run, and reports whether there was one.
 func settleNext(s *State) bool {
 	s.AdmitDue(0, 100)
-	m, ok := s.Peek(0, &Request{Consumer: 1})
+	m, ok := s.peek(0, &Request{Consumer: 1})
 	s.Settle(m.Offset)
 	return ok
 }

@@ -57,8 +57,8 @@ func (p *pool) kindOf(offset uint64) kind {
 // step starts all free handlers, and lets the first one return.
 func (p *pool) step() {
 	for len(p.running) < p.handlers {
-		m, ok := p.Peek(p.now, &p.request)
-		if p.hasTopic && (!ok || p.Yields(m)) {
+		action, m := p.Decide(p.now, &p.request, func() bool { return p.hasTopic })
+		if action == Extend || action == ExtendFirst {
 			p.Add(p.key, 0)
 			continue
 		}
@@ -155,9 +155,9 @@ func TestHandlersThatAreKeptFreeUseUpTheTurnOfFirstDeliveries(t *testing.T) {
 	until := p.KeptUntil()
 	require.InDelta(t, 8e9, until, 1)
 	p.Tick(until - 1)
-	require.True(t, p.Yields(Message{Offset: 1}))
+	require.True(t, p.yields(p.items[1]))
 	p.Tick(until)
-	require.False(t, p.Yields(Message{Offset: 1}))
+	require.False(t, p.yields(p.items[1]))
 }
 
 func TestRepeatWaitsForALimitedSearch(t *testing.T) {

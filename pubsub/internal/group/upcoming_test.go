@@ -18,7 +18,7 @@ func TestUpcomingHasTheOrderOfGrant(t *testing.T) {
 		upcoming := s.Upcoming(50, 0)
 		require.Len(t, upcoming, 50)
 		for _, offset := range upcoming {
-			m, _ := s.Peek(0, r)
+			m, _ := s.peek(0, r)
 			require.Equal(t, m.Offset, offset)
 			s.Grant(0, r)
 		}
@@ -46,7 +46,7 @@ func TestUpcomingBeginsWithTheKindWhoseTurnItIs(t *testing.T) {
 	p.Tick(30)
 	for _, want := range [][]uint64{{2, 3, 1, 4, 5}, {4, 5, 3, 1}, {3, 1, 5}, {5, 1}, {1}} {
 		require.Equal(t, want, p.Upcoming(10, 0))
-		m, _ := p.Peek(30, &p.request)
+		m, _ := p.peek(30, &p.request)
 		require.Equal(t, want[0], m.Offset)
 		p.Grant(30, &p.request)
 	}
