@@ -47,7 +47,7 @@ func (w *window) status() pubsub.Status {
 func noteOldest(s *pubsub.Status, r *record) {
 	id := pubsub.Offset(r.id())
 	if s.Oldest == 0 || cmp.Or(r.time.Compare(s.OldestTime), cmp.Compare(id, s.Oldest)) < 0 {
-		s.Oldest, s.OldestTime = id, r.time
+		s.Oldest, s.OldestTime = id, r.time.UTC()
 	}
 }
 
