@@ -13,6 +13,10 @@ func (g *storedGroup) status(now int64, r *response) error {
 	_ = g.storeDeadLetters() // Consume returns this error; here the messages count as waiting
 	_, end := g.topic.messages.Bounds()
 	var readErr error
+	keyOf := func(m group.Message) string {
+		_, b, _ := g.readBody(m) // if retention has dropped the message, its key stays unknown
+		return b.key
+	}
 	s := Status(group.Summarize[Offset](g.state, now, group.Topic{
 		End:       end,
 		Window:    g.window,
@@ -23,11 +27,8 @@ func (g *storedGroup) status(now int64, r *response) error {
 			readErr = err
 			return time.Unix(0, entry.Time)
 		},
-		Key: func(m group.Message) string {
-			entry, _ := g.readMessage(m) // if retention has dropped the message, its key stays unknown
-			b, _ := decodeBody(entry.Data)
-			return b.key
-		},
+		Key:    keyOf,
+		Tenant: func(m group.Message) string { return tenantOf(keyOf(m), g.state.Separator()) },
 	}))
 	s.DeadLettersFull = s.Waiting > s.Delayed && g.deadLettersFull() || g.letterErr != nil
 	if g.shortage.isCurrent(now) {
@@ -38,7 +39,7 @@ func (g *storedGroup) status(now int64, r *response) error {
 		s.LastError = readErr.Error()
 	case g.letterErr != nil:
 		s.LastError = strings.TrimSpace(fmt.Sprintf("%s (no room for a dead letter: %v)", s.LastError, g.letterErr))
-	case g.claimErr != nil && g.state.Next() < end:
+	case g.claimErr != nil && (g.state.Next() < end || g.state.AnyLine()):
 		s.LastError = strings.TrimSpace(fmt.Sprintf("%s (no room to take more messages: %v)", s.LastError, g.claimErr))
 	}
 	r.status, r.count = &s, g.ages.expired

@@ -20,6 +20,9 @@ type Summary[Offset ~uint64] struct {
 	Delayed       int
 	HotKey        string
 	HotKeyWaiting int
+
+	HotTenant        string
+	HotTenantWaiting int
 }
 
 // A Topic has what only the broker knows about the topic of a group.
@@ -29,9 +32,10 @@ type Topic struct {
 	HasRoom   bool   // the broker's answer to HasRoom
 	WallClock int64
 
-	// Time and Key read a message. The broker keeps their errors.
-	Time func(Message) time.Time
-	Key  func(Message) string
+	// These functions read a message. The broker keeps their errors.
+	Time   func(Message) time.Time
+	Key    func(Message) string
+	Tenant func(Message) string // only for a broker that calls Sort
 }
 
 // Summarize describes a group, together with the messages of its topic that it has not reached. It
@@ -39,7 +43,7 @@ type Topic struct {
 func Summarize[Offset ~uint64](s *State, now int64, topic Topic) Summary[Offset] {
 	status := s.Status(now)
 	unreached := max(topic.End, s.next) - s.next
-	waitsForRoom := unreached > 0 && !topic.HasRoom || s.dueWaitsForRoom(topic.WallClock, topic.Window)
+	waitsForRoom := unreached > 0 && !topic.HasRoom || s.dueWaitsForRoom(topic.WallClock, topic.Window) || s.lineWaitsForRoom(topic.Window)
 	summary := Summary[Offset]{
 		Waiting:       int(min(unreached+uint64(s.Len()), math.MaxInt)) - status.Leased - status.Retrying,
 		Leased:        status.Leased,
@@ -65,6 +69,9 @@ func Summarize[Offset ~uint64](s *State, now int64, topic Topic) Summary[Offset]
 	}
 	if status.HotWaiting > 0 {
 		summary.HotKey = topic.Key(status.Hot)
+	}
+	if status.HotTenantWaiting > 0 {
+		summary.HotTenant, summary.HotTenantWaiting = topic.Tenant(status.HotTenant), status.HotTenantWaiting
 	}
 	return summary
 }

@@ -155,9 +155,9 @@ func TestHandlersThatAreKeptFreeUseUpTheTurnOfFirstDeliveries(t *testing.T) {
 	until := p.KeptUntil()
 	require.InDelta(t, 8e9, until, 1)
 	p.Tick(until - 1)
-	require.True(t, p.yields(p.items[1]))
+	require.True(t, p.yields(choice{turn: repeat}))
 	p.Tick(until)
-	require.False(t, p.yields(p.items[1]))
+	require.False(t, p.yields(choice{turn: repeat}))
 }
 
 func TestRepeatWaitsForALimitedSearch(t *testing.T) {

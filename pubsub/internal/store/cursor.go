@@ -14,24 +14,39 @@ type Cursor struct {
 	Store  *Store
 	blocks []cachedBlock // the latest is last
 	spares [][]byte      // the buffers of finished blocks
+
+	scattered scattered
 }
 
 type cachedBlock struct {
-	entries  []Entry
-	buffer   []byte // has their data
-	bytes    int
-	finished bool // the latest Get was for its last entry
+	first, end uint64 // the offset of its first entry, and that after its last
+	entries    []Entry
+	buffer     []byte // has their data
+	bytes      int
+	finished   bool // the latest Get was for its last entry
 }
 
 // Get returns an entry that has been synced. Its data is valid until the next call of the Cursor,
 // and the caller must not change it.
 func (c *Cursor) Get(offset uint64) (Entry, error) {
-	b, err := c.blockOf(offset)
-	if err != nil {
-		return Entry{}, err
+	x := &c.scattered
+	if x.latest.Offset == offset && offset != 0 {
+		return x.latest, nil
 	}
-	b.finished = offset+1 == b.end()
-	return b.entries[offset-b.entries[0].Offset], nil
+	b := c.cached(offset)
+	if b == nil && x.isOn && len(x.layouts) > 0 {
+		if e, ok := x.get(c.Store, offset); ok {
+			return e, nil
+		}
+	}
+	if b == nil {
+		var err error
+		if b, err = c.read(offset); err != nil {
+			return Entry{}, err
+		}
+	}
+	b.finished = offset+1 == b.end
+	return b.entries[offset-b.first], nil
 }
 
 // Preload reads up to count entries from an offset on, so that Get need not wait for them.
@@ -39,22 +54,29 @@ func (c *Cursor) Preload(offset uint64, count int) {
 	_, end := c.Store.Bounds()
 	end = min(end, offset+uint64(count))
 	for bytes := 0; offset < end && bytes < readAheadBytes; {
-		b, err := c.blockOf(offset)
-		if err != nil {
-			return // Get reports it
+		b := c.cached(offset)
+		if b == nil {
+			var err error
+			if b, err = c.read(offset); err != nil {
+				return // Get reports it
+			}
 		}
-		offset, bytes = b.end(), bytes+b.bytes
+		offset, bytes = b.end, bytes+b.bytes
 	}
 }
 
-func (b *cachedBlock) end() uint64 { return b.entries[0].Offset + uint64(len(b.entries)) }
-
-func (c *Cursor) blockOf(offset uint64) (*cachedBlock, error) {
+// cached returns the block with an entry, or nil.
+func (c *Cursor) cached(offset uint64) *cachedBlock {
 	for i := len(c.blocks) - 1; i >= 0; i-- {
-		if b := &c.blocks[i]; b.entries[0].Offset <= offset && offset < b.end() {
-			return b, nil
+		if b := &c.blocks[i]; b.first <= offset && offset < b.end {
+			return b
 		}
 	}
+	return nil
+}
+
+// read adds the block with an entry.
+func (c *Cursor) read(offset uint64) (*cachedBlock, error) {
 	buffer := c.takeBuffer()
 	entries, err := c.Store.readBlocks(offset, 1, &buffer)
 	if err != nil {
@@ -93,8 +115,16 @@ func (c *Cursor) add(entries []Entry, buffer []byte) {
 	for total := bytes; firstKept > 0 && total < maxCursorBytes; firstKept-- {
 		total += max(c.blocks[firstKept-1].bytes, blockSize)
 	}
-	c.blocks = append(slices.Delete(c.blocks, 0, firstKept), cachedBlock{entries: entries, buffer: buffer, bytes: bytes})
+	for i := 0; i < firstKept && c.scattered.isOn; i++ {
+		c.scattered.remember(c.Store.fileOf(c.blocks[i].first), &c.blocks[i])
+	}
+	first := entries[0].Offset
+	b := cachedBlock{first: first, end: first + uint64(len(entries)), entries: entries, buffer: buffer, bytes: bytes}
+	c.blocks = append(slices.Delete(c.blocks, 0, firstKept), b)
 }
 
 // Release frees the blocks.
-func (c *Cursor) Release() { c.blocks, c.spares = nil, nil }
+func (c *Cursor) Release() {
+	c.scattered.closeFile()
+	*c = Cursor{Store: c.Store}
+}
