@@ -40,5 +40,5 @@ func openAdapter(b *testing.B, overTCP bool) durableLog {
 	broker, err := jetstream.Connect(conn, jetstream.Config{Replicas: 1, Timeout: time.Minute})
 	check(b, err)
 	b.Cleanup(func() { check(b, broker.Close()) })
-	return parleyLog{broker}
+	return parleyLog{broker: broker}
 }

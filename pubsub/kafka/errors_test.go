@@ -36,6 +36,7 @@ func TestInvalidArguments(t *testing.T) {
 			"handler is nil":   Consume(t.Context(), topic, group, nil, c.opts...),
 			"group name":       Consume(t.Context(), topic, pubsub.Group{}, succeed, c.opts...),
 			"Group.Start is 5": Consume(t.Context(), topic, pubsub.Group{Name: groupName, Start: pubsub.Offset(5)}, succeed, c.opts...),
+			"TenantSeparator":  Consume(t.Context(), topic, pubsub.Group{Name: groupName, TenantSeparator: "/"}, succeed, c.opts...),
 			"of 0 bytes":       Consume(t.Context(), "", group, succeed, c.opts...),
 			"1 to 236":         Consume(t.Context(), strings.Repeat("t", 237), group, succeed, c.opts...),
 		} {

@@ -67,7 +67,7 @@ func oneConsumerMakesTheGroupFair(f *fixture) {
 	busy.result <- errHandler
 	busy = fair.want(1) // this repeat uses the share of all repeats
 
-	f.config.Fair = false
+	f.config.Fair, f.config.Tenants = false, false
 	f.append("a", "b", "account")
 	other := f.consume(newEndlessGroup(), waitForAccount(errHandler))
 	f.waitForStatus(func(s pubsub.Status) bool { return s.Unsettled() == 1 })

@@ -205,6 +205,9 @@ func (f *fixture) consume(group pubsub.Group, handle pubsub.Handler) *consumer {
 		handle = c.waitForResult
 	}
 	group.Fair = f.config.Fair
+	if f.config.Tenants {
+		group.TenantSeparator = "/"
+	}
 	group.Logger = slog.New(slog.DiscardHandler) // the handlers fail on purpose
 	broker := f.broker
 	var running sync.WaitGroup

@@ -29,6 +29,7 @@ func failingMessageStopsOnlyItsKey(f *fixture) {
 	equal(f, "Status", s, pubsub.Status{
 		Waiting: 2, Retrying: 1, Oldest: 1, OldestTime: s.OldestTime, Consumers: 1, BlockedKeys: 1, LastError: errHandler.Error(),
 		HotKey: s.HotKey, HotKeyWaiting: s.HotKeyWaiting, // see Config.Extended
+		HotTenant: s.HotTenant, HotTenantWaiting: s.HotTenantWaiting, // see Config.Tenants
 	})
 }
 

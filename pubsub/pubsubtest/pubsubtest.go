@@ -47,6 +47,10 @@ type Config struct {
 	// Fair sets Group.Fair for the consumers of the tests, and adds the tests of that field. If
 	// the broker supports it, call TestBroker once with Fair and once without.
 	Fair bool
+
+	// Tenants sets Group.TenantSeparator to "/" for the consumers of the tests, and adds the tests of
+	// that field and of Group.MaxPerTenant. If the broker supports them, call TestBroker with it too.
+	Tenants bool
 }
 
 type test struct {
@@ -79,6 +83,9 @@ func TestBroker(t *testing.T, config Config) {
 	}
 	if config.Fair {
 		run("Fair", fairTests())
+	}
+	if config.Tenants {
+		run("Tenants", tenantTests())
 	}
 	if !config.Partitioned {
 		run("PerKey", perKeyTests())

@@ -39,23 +39,25 @@ func openClient(t *testing.T, dir string, server, caller transport.Transport) (p
 	}
 }
 
-func TestLog(t *testing.T)         { testLog(t, false) }
-func TestLogWithFair(t *testing.T) { testLog(t, true) }
+func TestLog(t *testing.T)            { testLog(t, pubsubtest.Config{}) }
+func TestLogWithFair(t *testing.T)    { testLog(t, pubsubtest.Config{Fair: true}) }
+func TestLogWithTenants(t *testing.T) { testLog(t, pubsubtest.Config{Fair: true, Tenants: true}) }
 
-func testLog(t *testing.T, fair bool) {
+func testLog(t *testing.T, with pubsubtest.Config) {
 	t.Parallel()
-	pubsubtest.TestBroker(t, pubsubtest.Config{Fair: fair, Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
+	pubsubtest.TestBroker(t, pubsubtest.Config{Fair: with.Fair, Tenants: with.Tenants, Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
 		log := openLog(t, dir)
 		return log, log.Close
 	}})
 }
 
-func TestClient(t *testing.T)         { testClient(t, false) }
-func TestClientWithFair(t *testing.T) { testClient(t, true) }
+func TestClient(t *testing.T)            { testClient(t, pubsubtest.Config{}) }
+func TestClientWithFair(t *testing.T)    { testClient(t, pubsubtest.Config{Fair: true}) }
+func TestClientWithTenants(t *testing.T) { testClient(t, pubsubtest.Config{Fair: true, Tenants: true}) }
 
-func testClient(t *testing.T, fair bool) {
+func testClient(t *testing.T, with pubsubtest.Config) {
 	t.Parallel()
-	pubsubtest.TestBroker(t, pubsubtest.Config{Fair: fair, Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
+	pubsubtest.TestBroker(t, pubsubtest.Config{Fair: with.Fair, Tenants: with.Tenants, Extended: true, VirtualTime: true, Open: func(t *testing.T, dir string) (pubsub.Broker, func() error) {
 		network := mem.NewNetwork()
 		server, err := network.Join("broker")
 		require.NoError(t, err)

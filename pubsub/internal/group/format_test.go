@@ -1,6 +1,7 @@
 package group
 
 import (
+	"math"
 	"os"
 	"path/filepath"
 	"testing"
@@ -42,7 +43,11 @@ func TestRecordsKeepTheirBytes(t *testing.T) {
 		{kind: popDelayed},
 		{kind: deleteBefore, offset: 45},
 	}
-	for release, want := range map[string]record{"release2": sampleRecord(), "release3": second} {
+	third := sampleRecord()
+	third.flags, third.separator = isVersion2|hasTenants, "::"
+	third.items[0].tenant, third.items[2].tenant = 47, math.MaxUint32
+	third.steps = []step{{kind: pushBacklog, key: lineKey(49), offsets: []uint64{50, 51}}, {kind: popBacklog, key: lineKey(53)}}
+	for release, want := range map[string]record{"release2": sampleRecord(), "release3": second, "release19": third} {
 		var encoder codec.Codec
 		want.fields(&encoder)
 		stored, err := os.ReadFile(filepath.Join("testdata", release, "record.bin"))

@@ -113,7 +113,7 @@ func (s *State) shareOf(window int) int {
 	case x.active >= window || len(s.items) >= maxItems || s.revoked > 0:
 		return 0
 	case s.active() >= window:
-		return max(window/len(x.byID), 1)
+		return max(window/max(len(x.byID), 1), 1)
 	}
 	return math.MaxInt
 }

@@ -195,16 +195,17 @@ func (s *simulation) noteRequest(r *Request) {
 	s.isFair = slices.Max(s.fairUntil[:]) > s.now
 }
 
-// checkOrderOfKind checks that a fair group offers the oldest first delivery, or the repeat that was
-// due first. free has the messages that may run, in the order of the window.
+// checkOrderOfKind checks that a group offers the oldest message. In a fair group, that is the oldest
+// first delivery, or the repeat that was due first. free has the messages of the same tenant that may
+// run, in the order of the window.
 func (s *simulation) checkOrderOfKind(next *modelMessage, free []*modelMessage) {
 	for i, m := range free {
 		switch {
-		case m.Losses > 0 || m.hasWaited != next.hasWaited:
-		case m.hasWaited:
+		case m.Losses > 0 || s.isFair && m.hasWaited != next.hasWaited:
+		case s.isFair && m.hasWaited:
 			expect(s, "a repeat passes one that was due earlier", false, m.until < next.until)
 		default:
-			expect(s, "a first delivery passes an older one", false, !m.promoted && i < slices.Index(free, next))
+			expect(s, "a message passes an older one", false, !m.promoted && i < slices.Index(free, next))
 		}
 	}
 }
