@@ -125,6 +125,6 @@ func (c *Cursor) add(entries []Entry, buffer []byte) {
 
 // Release frees the blocks.
 func (c *Cursor) Release() {
-	c.scattered.closeFile()
+	c.scattered.closeFiles()
 	*c = Cursor{Store: c.Store}
 }

@@ -42,7 +42,7 @@ func (f countingFile) Close() error {
 }
 
 func TestScatteredReadsCostOneRecordEach(t *testing.T) {
-	const entries, size = 8000, 2000 // twice what a Cursor keeps
+	const entries, size = 8000, 1900 // twice what a Cursor keeps
 	dataOf := func(offset uint64) []byte { return fmt.Appendf(nil, "%-*d", size+int(offset%50), offset) }
 	d := &countingDisk{Disk: faultdisk.New(1)}
 	config := Config{FS: d, Dir: "d", SegmentSize: 4 << 20, Now: func() int64 { return 1 }}
@@ -62,11 +62,11 @@ func TestScatteredReadsCostOneRecordEach(t *testing.T) {
 	defer s.Close()
 
 	c, random := Cursor{Store: s}, rand.New(rand.NewPCG(1, 2))
-	readAll := func() {
+	readAll := func(order []int) {
 		open := d.open
 		d.bytes = 0
 		c.BeginScattered()
-		for _, i := range random.Perm(entries) {
+		for _, i := range order {
 			if e, err := c.Get(uint64(i + 1)); err != nil || string(e.Data) != string(dataOf(uint64(i+1))) {
 				t.Fatalf("offset %d has %.10q: %v", i+1, e.Data, err)
 			}
@@ -74,12 +74,19 @@ func TestScatteredReadsCostOneRecordEach(t *testing.T) {
 		c.EndScattered()
 		require.Equal(t, open, d.open)
 	}
-	readAll()
-	readAll()
+	readAll(random.Perm(entries))
+	readAll(random.Perm(entries))
 	require.Less(t, d.bytes, 2*entries*size, "whole blocks would be about seven times the data")
 
-	for first := range c.scattered.layouts {
-		if c.cached(first) == nil {
+	var turns []int // of 800 tenants with bursts of 10
+	for i := range entries {
+		turns = append(turns, i%800*10+i/800)
+	}
+	readAll(turns)
+	require.Less(t, d.bytes, 3*entries*size)
+
+	for first, l := range c.scattered.layouts {
+		if c.cached(first) == nil && (l.piece == nil || l.piece.start > 0) {
 			f := s.fileOf(first)
 			d.FlipBit(s.path(f.number), f.index.blocks[f.index.blockAfter(first)-1].position+100, 0)
 			c.BeginScattered()
