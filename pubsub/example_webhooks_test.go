@@ -16,8 +16,9 @@ import (
 )
 
 // This example sends webhooks. The key of a message is its receiver, so each receiver gets its events in
-// order, and one that is down does not stop the others. A webhook is retried for three days, and then is
-// a dead letter for three more. If the process serves admin.Queue, this command sends the dead letters of a
+// order. Each customer is a tenant, so its backlog or its outage does not stop the others. If a customer has
+// several receivers, name them like "acme/billing". A webhook is retried for three days, and then is a dead
+// letter for three more. If the process serves admin.Queue, this command sends the dead letters of a
 // repaired receiver again. One that is older than three days gets a single attempt.
 //
 //	parley queue redeliver hooks webhooks -message-key acme
@@ -93,7 +94,9 @@ func postHook(client *http.Client, urls map[string]string) pubsub.Handler {
 // rollout of these.
 func deliverHooks(ctx context.Context, log pubsub.Broker, send pubsub.Handler) error {
 	group := pubsub.Group{
-		Name: "webhooks", Concurrent: 16, Fair: true, Grace: 20 * time.Second,
+		Name: "webhooks", Concurrent: 16, Grace: 20 * time.Second,
+		// On JetStream, set Fair in place of these two. v0.18.0 cannot open a Log that has used them.
+		TenantSeparator: "/", MaxPerTenant: 8,
 		// After a repair, a key waits for up to Max.
 		Backoff: retry.Exponential{Initial: 100 * time.Millisecond, Max: 10 * time.Minute, Jitter: retry.EqualJitter},
 		// Three days take fewer than 900 deliveries. The limit is for a message that crashes its process.
