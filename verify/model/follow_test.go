@@ -176,7 +176,7 @@ func follow(t *testing.T, s shape, firstSeed uint64, runs [][]modelStep) error {
 	if steps == 0 {
 		return errEmptyRecording
 	}
-	m, err := newModel(t, s.settings())
+	m, err := raftProtocol.newModel(t, s.settings())
 	if err != nil {
 		return err
 	}

@@ -24,14 +24,14 @@ func TestQuickSearches(t *testing.T) {
 	if !*quick {
 		t.Skip("needs -quick")
 	}
-	checkSearches(t, quickSearches, searchOptions{})
+	raftProtocol.checkSearches(t, quickSearches, searchOptions{})
 }
 
 func TestLongSearches(t *testing.T) {
 	if !*long {
 		t.Skip("needs -long")
 	}
-	checkSearches(t, longSearches, searchOptions{storeHashes: true})
+	raftProtocol.checkSearches(t, longSearches, searchOptions{storeHashes: true})
 }
 
 // TestSettings runs a search of your own. It fails with the counterexample if there is one.
@@ -39,8 +39,12 @@ func TestSettings(t *testing.T) {
 	if *settings == "" {
 		t.Skip("needs -settings")
 	}
+	raftProtocol.checkOwnSearch(t, *settings)
+}
+
+func (p protocol) checkOwnSearch(t *testing.T, settings string) {
 	needSpin(t)
-	result, err := runSearch(t, *settings, searchOptions{storeHashes: *long})
+	result, err := p.runSearch(t, settings, searchOptions{storeHashes: *long})
 	require.NoError(t, err)
 	if result.verdict != holds {
 		t.Fatal(result)
@@ -48,12 +52,12 @@ func TestSettings(t *testing.T) {
 	t.Log(result)
 }
 
-func checkSearches(t *testing.T, searches []search, options searchOptions) {
+func (p protocol) checkSearches(t *testing.T, searches []search, options searchOptions) {
 	needSpin(t)
 	for _, s := range searches {
 		t.Run(s.name, func(t *testing.T) {
 			t.Parallel()
-			result, err := runSearch(t, s.settings, options)
+			result, err := p.runSearch(t, s.settings, options)
 			require.NoError(t, err)
 			t.Logf("%s\n%v", s.settings, result)
 			require.Equal(t, s.want, result.verdict)
@@ -78,7 +82,7 @@ func TestSearchThatShowsNothingFails(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			t.Parallel()
-			_, err := runSearch(t, test.settings, test.options)
+			_, err := raftProtocol.runSearch(t, test.settings, test.options)
 			require.ErrorIs(t, err, test.want)
 		})
 	}
@@ -91,7 +95,7 @@ func TestPageShowsARealCounterexample(t *testing.T) {
 	needSpin(t)
 	page, err := os.ReadFile("../../docs/internals/raft-model.md")
 	require.NoError(t, err)
-	result, err := runSearch(t, firstGroup(regexp.MustCompile(`-settings '(.*)'`), string(page)), searchOptions{})
+	result, err := raftProtocol.runSearch(t, firstGroup(regexp.MustCompile(`-settings '(.*)'`), string(page)), searchOptions{})
 	require.NoError(t, err)
 	require.Contains(t, string(page), fmt.Sprintf("\t%s fails (%s states", result.verdict, result.states))
 	shown := stepLine.FindAllString(strings.ReplaceAll(string(page), "\n\t", "\n"), -1)
@@ -101,15 +105,17 @@ func TestPageShowsARealCounterexample(t *testing.T) {
 
 func TestUnsupportedSettingsFail(t *testing.T) {
 	needSpin(t)
-	_, err := runSearch(t, "LEADERS=5", searchOptions{})
+	_, err := raftProtocol.runSearch(t, "LEADERS=5", searchOptions{})
 	require.ErrorContains(t, err, "LEADERS must be from 2 to 4")
 }
 
-// A verdict is holds, or the name of the invariant in promela/invariants.pml that fails.
+// A verdict is holds, or the name of the invariant that fails.
 type verdict string
 
+const holds verdict = "holds"
+
+// The invariants in promela/invariants.pml.
 const (
-	holds                verdict = "holds"
 	oneLeaderPerTerm     verdict = "oneLeaderPerTerm"
 	leadersHaveCommitted verdict = "leadersHaveCommitted"
 	someDiskHasCommitted verdict = "someDiskHasCommitted"
@@ -118,8 +124,7 @@ const (
 
 var (
 	errCutShort       = errors.New("the search was cut short: lower its bounds, or add -long")
-	errGoalNotReached = errors.New("the search shows too little: in no run has each term a leader, " +
-		"is each disk lost, and are an entry and the change committed")
+	errGoalNotReached = errors.New("the search shows too little")
 )
 
 type searchOptions struct {
@@ -153,8 +158,8 @@ var (
 	limitReached = regexp.MustCompile(`not completed|too small|MEMLIM|out of memory`)
 )
 
-func runSearch(t *testing.T, settings string, options searchOptions) (searchResult, error) {
-	m, err := newModel(t, settings)
+func (p protocol) runSearch(t *testing.T, settings string, options searchOptions) (searchResult, error) {
+	m, err := p.newModel(t, settings)
 	if err != nil {
 		return searchResult{}, err
 	}
@@ -179,13 +184,13 @@ func runSearch(t *testing.T, settings string, options searchOptions) (searchResu
 	}
 	switch {
 	case result.verdict != "":
-		trail, err := run(m.command("spin", "-o2", "-t", "-T", "search.pml"))
-		result.counterexample = stepsIn(trail)
+		trail, err := run(m.command("spin", "-o2", "-t", "-T", p.main))
+		result.counterexample = p.steps(trail)
 		return result, err
 	case limitReached.MatchString(output) || !strings.Contains(output, "errors: 0"):
 		return result, fmt.Errorf("%w:\n%s", errCutShort, output)
 	case !strings.Contains(output, "reached the goal"):
-		return result, errGoalNotReached
+		return result, fmt.Errorf("%w: there is no run in which %s", errGoalNotReached, p.goal)
 	}
 	result.verdict = holds
 	return result, nil
@@ -194,7 +199,7 @@ func runSearch(t *testing.T, settings string, options searchOptions) (searchResu
 // compileSearch lets Spin write a C program for the search, and compiles it as pan.
 func (m model) compileSearch(options searchOptions) error {
 	// Without -o2, Spin resets variables that it takes for unused.
-	output, err := run(m.command("spin", "-o2", "-a", "search.pml"))
+	output, err := run(m.command("spin", "-o2", "-a", m.main))
 	if err != nil {
 		return err
 	}

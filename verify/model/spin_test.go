@@ -27,20 +27,34 @@ func needSpin(t *testing.T) {
 	}
 }
 
-// A model is a temporary copy of the folder promela, with the settings of one search.
+// A protocol is the source of a model.
+type protocol struct {
+	folder string                     // has a settings.pml
+	main   string                     // the file of the search
+	goal   string                     // what a search that holds must have reached
+	steps  func(output string) string // finds the counterexample in Spin's output
+}
+
+var raftProtocol = protocol{
+	folder: "promela", main: "search.pml", steps: stepsIn,
+	goal: "each term has a leader, each disk is lost, and an entry and the change are committed",
+}
+
+// A model is a temporary copy of the folder of a protocol, with the settings of one search.
 type model struct {
+	protocol
 	ctx context.Context
 	dir string
 }
 
 // newModel takes settings such as "VOTERS=4 LEAVING=A".
-func newModel(t *testing.T, settings string) (model, error) {
-	m := model{t.Context(), t.TempDir()}
-	chosen, err := defineSettings(settings)
+func (p protocol) newModel(t *testing.T, settings string) (model, error) {
+	m := model{p, t.Context(), t.TempDir()}
+	chosen, err := p.defineSettings(settings)
 	if err != nil {
 		return m, err
 	}
-	if err := os.CopyFS(m.dir, os.DirFS("promela")); err != nil {
+	if err := os.CopyFS(m.dir, os.DirFS(p.folder)); err != nil {
 		return m, err
 	}
 	return m, os.WriteFile(m.path("chosen.pml"), []byte(chosen), 0o600)
@@ -49,8 +63,8 @@ func newModel(t *testing.T, settings string) (model, error) {
 var settingValue = regexp.MustCompile(`^([0-9]+|[A-E](\+[A-E])*)$`)
 
 // defineSettings returns the settings as macros. The preprocessor would ignore a misspelt one.
-func defineSettings(settings string) (string, error) {
-	declared, err := os.ReadFile("promela/settings.pml")
+func (p protocol) defineSettings(settings string) (string, error) {
+	declared, err := os.ReadFile(filepath.Join(p.folder, "settings.pml"))
 	if err != nil {
 		return "", err
 	}
@@ -60,7 +74,7 @@ func defineSettings(settings string) (string, error) {
 		name, value, _ := strings.Cut(setting, "=")
 		switch {
 		case !bytes.Contains(declared, []byte("\n#ifndef "+name+"\n")):
-			return "", fmt.Errorf("promela/settings.pml has no setting %s", name)
+			return "", fmt.Errorf("%s/settings.pml has no setting %s", p.folder, name)
 		case !settingValue.MatchString(value):
 			return "", fmt.Errorf("the value of %s must be a number, or nodes such as D+E", name)
 		case slices.Contains(names, name):
@@ -129,7 +143,7 @@ func TestWrongSettingsAreRefused(t *testing.T) {
 		"VOTERS=3 VOTERS=4": "is set twice",
 	} {
 		t.Run(settings, func(t *testing.T) {
-			_, err := newModel(t, settings)
+			_, err := raftProtocol.newModel(t, settings)
 			require.ErrorContains(t, err, want)
 		})
 	}

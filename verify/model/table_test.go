@@ -1,13 +1,14 @@
 package model
 
-// A search tries all runs of the model within the bounds of its settings. promela/settings.pml explains
-// them, and has their defaults. docs/internals/raft-model.md lists the bounds that hold.
+// A search tries all runs of a model within the bounds of its settings. The settings.pml of that model
+// explains them, and has their defaults.
 type search struct {
 	name     string
 	want     verdict
 	settings string
 }
 
+// The searches of Raft. docs/internals/raft-model.md lists the bounds that hold.
 var quickSearches = []search{
 	// The code as it is, under the rules for lost disks.
 	{"2 voters, new group, two losses", holds, "VOTERS=2 LOST_DISKS=2 NEW_GROUP=1"},
