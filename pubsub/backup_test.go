@@ -411,7 +411,9 @@ func backUpUnderLoad(t *testing.T, seed uint64) {
 	f := newFixture(t, seed, LogConfig{MaxBytes: 32 << 10, ProgressSyncDelay: time.Duration(seed%2) * 20 * time.Millisecond})
 	defer f.Close()
 	pause := func(limit int) { time.Sleep(time.Duration(random.IntN(limit)) * time.Millisecond) }
-	w := startWorker(f.Log, Group{Concurrent: 4, Backoff: retry.Constant(5 * time.Millisecond)}, func(ctx context.Context, m Message) error {
+	g := Group{Concurrent: 4, Backoff: retry.Constant(5 * time.Millisecond)}
+	g.TenantSeparator, g.MaxPerTenant = drawTenants(random)
+	w := startWorker(f.Log, g, func(ctx context.Context, m Message) error {
 		time.Sleep(time.Duration(m.Offset%3) * time.Millisecond)
 		switch n := (uint64(m.Offset) + seed) % 10; {
 		case n == 0:

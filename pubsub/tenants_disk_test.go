@@ -20,8 +20,8 @@ func byTenant(g Group) Group {
 	return g
 }
 
-// drawTenants returns a TenantSeparator and a MaxPerTenant, or neither. The keys of the simulations are
-// numbers and letters, so "/" makes each key a tenant, and the other separators join some.
+// drawTenants returns a TenantSeparator and a MaxPerTenant, or neither. If the keys are numbers,
+// "1" gives several of them one tenant, and the other separators give each its own.
 func drawTenants(r *rand.Rand) (separator string, limit int) {
 	if r.IntN(2) == 0 {
 		return "", 0
