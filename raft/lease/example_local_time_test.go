@@ -39,7 +39,13 @@ func slotsAround(now time.Time, zone *time.Location) (latest, next time.Time) {
 // all nodes that may run the job.
 //
 // It begins with the latest slot. So if all nodes were down at 02:30, the first that returns makes up for
-// that run. A new job runs at once too. To prevent that, let the job skip the slots before a fixed date.
+// that run, but not for earlier days. A new job runs at once too. To prevent that, let the job skip the slots
+// before a fixed date.
+//
+// A job that is interrupted, also by a deploy, starts again with the same slot. So use the slot as the key
+// of what must not happen twice. Any other error finishes the day, so make retries inside the job.
+//
+// The time is in slotOn. If you move it to later in the day, the day of that change can run twice.
 func runDaily(ctx context.Context, leases *lease.Leases, name string, zone *time.Location, job lease.Job) error {
 	for {
 		slot, next := slotsAround(time.Now(), zone)
@@ -99,7 +105,7 @@ func ExampleLeases_Once_localTime() {
 
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
-	sendReport := func(context.Context, time.Time, lease.Token) error { // runs again if its node crashes meanwhile
+	sendReport := func(context.Context, time.Time, lease.Token) error { // runs again if its node stops meanwhile
 		fmt.Println("the report is sent")
 		cancel() // ends this example
 		return nil
