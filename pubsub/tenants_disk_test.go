@@ -71,19 +71,17 @@ func TestLinesLeaveRoomForTheWindowOnAFullDisk(t *testing.T) {
 }
 
 func TestLineOfABusyKeyFitsTheClaim(t *testing.T) {
-	for _, free := range []int64{60 << 10, 200 << 10} {
-		t.Run(fmt.Sprint(free, " bytes free"), func(t *testing.T) {
-			withLog(t, LogConfig{SegmentSize: 32 << 10}, func(t *testing.T, f *fixture) {
-				f.consumeBriefly(Group{}, succeed)
-				f.addKeys(12_000, 0, func(int) string { return "acme/a" })
-				f.leaveFree(free)
-				w := startWorker(f.Log, byTenant(Group{Concurrent: 2}), succeed)
-				seen := w.after(time.Second)
-				require.Equal(t, context.Canceled, w.stop())
-				require.Equal(t, 12_000, len(seen))
-			})
-		})
-	}
+	withLog(t, LogConfig{SegmentSize: 32 << 10}, func(t *testing.T, f *fixture) {
+		f.consumeBriefly(Group{}, succeed)
+		f.addKeys(12_000, 0, func(int) string { return "acme/a" })
+		f.consumeBriefly(byTenant(Group{}), hang) // sorts them while the disk has room
+		f.leaveFree(100 << 10)
+		f.crashAndReopen()
+		w := startWorker(f.Log, byTenant(Group{Concurrent: 2}), succeed)
+		seen := w.after(time.Second)
+		require.Equal(t, context.Canceled, w.stop())
+		require.Equal(t, 12_000, len(seen))
+	})
 }
 
 type openCountingDisk struct {
@@ -129,4 +127,48 @@ func TestChangeOfTheJournalsVersionSurvivesAPowerCutAtEveryStep(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Due messages are spread over the topic, so each can cost the read of a whole block.
+func TestFirstDeliveryDoesNotWaitForAllDueMessages(t *testing.T) {
+	withLog(t, LogConfig{SegmentSize: 4 << 20}, func(t *testing.T, f *fixture) {
+		records := make([]Record, 30_000) // twice what a cursor keeps
+		for i, due := range rand.New(rand.NewPCG(1, 1)).Perm(len(records)) {
+			at := DeliverAt(time.Now().Add(time.Hour + time.Duration(due)))
+			records[i] = Record{Key: ownKey(i), Value: make([]byte, 500), Headers: []Header{at}}
+		}
+		_, err := f.AppendBatch(t.Context(), "t", records)
+		require.NoError(t, err)
+		f.consumeBriefly(byTenant(Group{}), hang)
+		require.Equal(t, len(records), f.status().Delayed)
+		time.Sleep(2 * time.Hour)
+		w := startWorker(f.Log, byTenant(Group{}), hang)
+		defer w.stop()
+		require.Len(t, w.after(time.Millisecond), 1)
+		require.Greater(t, f.status().Delayed, 10_000)
+	})
+}
+
+func TestLinesLeaveTheMarginOfAFullDisk(t *testing.T) {
+	withLog(t, LogConfig{SegmentSize: 64 << 10}, func(t *testing.T, f *fixture) {
+		f.disk.SetCapacity(16 << 20)
+		g := byTenant(Group{Concurrent: 16})
+		f.consumeBriefly(g, succeed)
+		records := slices.Repeat([]Record{{Value: make([]byte, 100)}}, 500)
+		for {
+			if _, err := f.AppendBatch(t.Context(), "t", records); err != nil {
+				require.ErrorIs(t, err, syscall.ENOSPC)
+				break
+			}
+		}
+		w := startWorker(f.Log, g, func(_ context.Context, m Message) error {
+			if time.Sleep(time.Second); m.Offset%10 == 0 {
+				return errPoison
+			}
+			return nil
+		})
+		defer w.stop()
+		time.Sleep(300*time.Second + time.Millisecond)
+		require.Equal(t, 480, f.status().DeadLetters)
+	})
 }

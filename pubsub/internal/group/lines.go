@@ -35,6 +35,7 @@ func tenantOfLine(key uint64) uint32 { return uint32(key >> 1) }
 func (s *State) Serve(settings Tenants) {
 	x := &s.tenants
 	if settings.Separator != "" && settings.Separator != x.separator && !s.AnyLine() {
+		s.forgetTenants()
 		x.separator = strings.Clone(settings.Separator)
 	}
 	x.asked, x.limit = settings.Separator != "" && settings.Separator == x.separator, settings.Limit
@@ -43,12 +44,13 @@ func (s *State) Serve(settings Tenants) {
 // Separator returns what ends the tenant in a key.
 func (s *State) Separator() string { return s.tenants.separator }
 
-// ReadsAhead reports whether the caller should Sort all messages that it can. A consumer with another
-// separator lets the lines drain.
-func (s *State) ReadsAhead() bool { return s.tenants.asked }
+// Sorts reports whether the caller must use Sort and SortDue in place of Add and AdmitDue. It should
+// then sort all messages that it can.
+func (s *State) Sorts() bool { return s.tenants.asked }
 
-// Sorts reports whether the caller must use Sort and SortDue in place of Add and AdmitDue.
-func (s *State) Sorts() bool { return s.tenants.asked || s.AnyLine() }
+// drainsLines reports whether the group takes no message for now, because the consumer that is being
+// served has another separator than the lines, or none. If it added to them, they might never end.
+func (s *State) drainsLines() bool { return s.AnyLine() && !s.tenants.asked }
 
 // AnyLine reports whether a message waits in the line of its tenant.
 func (s *State) AnyLine() bool { return s.waiting.lines > 0 }
@@ -110,7 +112,7 @@ func (s *State) ShareWindow(window int) {
 // tenants that have an equal share of it or more, unless as many tenants have a part of it as it has places.
 func (s *State) shareOf(window int) int {
 	switch x := &s.tenants; {
-	case x.active >= window || len(s.items) >= maxItems || s.revoked > 0:
+	case x.active >= window || len(s.items) >= maxItems:
 		return 0
 	case s.active() >= window:
 		return max(window/max(len(x.byID), 1), 1)
@@ -130,9 +132,10 @@ func (s *State) Enter(m Message) {
 	t, before := s.tenants.entering, s.waiting.lines
 	s.changeWaiting(step{kind: popBacklog, key: lineKey(t.id)})
 	s.admit(m, t.id)
-	if s.waiting.lines < before {
-		t.hasLine = false
-		s.tenants.place(t, false)
+	t.hasLine = s.waiting.lines == before
+	t.searched++
+	if isLong := t.searched >= maxSearch; isLong || !t.hasLine { // behind a failing key, the search can take seconds
+		s.tenants.place(t, isLong)
 	}
 }
 

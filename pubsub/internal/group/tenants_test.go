@@ -51,13 +51,14 @@ func (s *simulation) drawTenants(r *Request) {
 
 func (s *simulation) serve(settings Tenants) {
 	s.state.Serve(settings)
-	if settings.Separator != "" && len(s.lines) == 0 {
+	if settings.Separator != "" && settings.Separator != s.separator && len(s.lines) == 0 {
 		s.separator = settings.Separator
+		for _, m := range s.window {
+			m.tenant = 0
+		}
 	}
 	s.asked = settings.Separator != "" && settings.Separator == s.separator
 }
-
-func (s *simulation) sorts() bool { return s.asked || len(s.lines) > 0 }
 
 func (s *simulation) sortDue(m Message) {
 	offset, _ := s.state.NextDue(s.now)
@@ -124,10 +125,8 @@ func (s *simulation) checkTurn(r *Request, next *modelMessage, free []*modelMess
 		}
 	}
 	for _, l := range s.lines {
-		if !s.anyRevoked() {
-			fewest[firstDelivery] = min(fewest[firstDelivery], s.leasesOf(l.tenant))
-			expect(s, "a line is held back", false, next == nil && !s.isAtLimit(r, l.tenant) && !s.state.Reserved(s.now, r))
-		}
+		fewest[firstDelivery] = min(fewest[firstDelivery], s.leasesOf(l.tenant))
+		expect(s, "a line is held back", false, next == nil && !s.isAtLimit(r, l.tenant) && !s.state.Reserved(s.now, r))
 	}
 	if next == nil || next.Losses > 0 {
 		return
@@ -206,5 +205,26 @@ func TestNeitherKindStarvesWithinATenant(t *testing.T) {
 			require.InDelta(t, 900, deliveries[true]+deliveries[false], 50, "the share of the tenant")
 			require.InDelta(t, deliveries[true], deliveries[false], 50)
 		})
+	}
+}
+
+func TestLineBehindAFailingKeyLetsOtherTenantsPass(t *testing.T) {
+	const failing, small = 1, 3
+	s, r := New(1, 1), &Request{Consumer: 1, Number: 1, Lease: leaseLength, MaxDeliveries: 2}
+	s.Add(1, 0)
+	s.Hold(0, 1, math.MaxInt32, 1)
+	s.Serve(Tenants{Separator: "/"})
+	for range 3 * maxSearch {
+		s.Sort(failing)
+	}
+	s.Sort(small)
+	for searched := 0; ; searched++ {
+		s.ShareWindow(math.MaxInt)
+		_, m := s.Decide(0, r, func() bool { return false })
+		if m.Offset == s.Next()-1 {
+			require.Equal(t, maxSearch, searched)
+			return
+		}
+		s.Enter(Message{Offset: m.Offset, Key: 1})
 	}
 }

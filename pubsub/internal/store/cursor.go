@@ -85,6 +85,7 @@ func (c *Cursor) read(offset uint64) (*cachedBlock, error) {
 	if len(entries) == 0 {
 		return nil, fmt.Errorf("%w: %s ends before offset %d", ErrCorrupt, c.Store.config.Dir, offset)
 	}
+	c.scattered.bytesRead += len(buffer)
 	c.add(entries, buffer)
 	return &c.blocks[len(c.blocks)-1], nil
 }

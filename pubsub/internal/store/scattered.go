@@ -22,6 +22,7 @@ type scattered struct {
 	isOn        bool
 	layouts     map[uint64]*layout // by the first offset of their block
 	layoutBytes int
+	bytesRead   int // since BeginScattered
 
 	files  map[uint64]disk.File // by number; empty unless isOn
 	single piece                // for an entry that does not follow the previous one of its block
@@ -45,7 +46,16 @@ type piece struct {
 
 // BeginScattered prepares for calls of Get at many places. The Cursor can keep files open until
 // EndScattered.
-func (c *Cursor) BeginScattered() { c.scattered.isOn = true }
+func (c *Cursor) BeginScattered() { c.scattered.isOn, c.scattered.bytesRead = true, 0 }
+
+// ScatteredBytes returns how much the Cursor has read since BeginScattered, or 0 after EndScattered.
+// A read counts as a page at least.
+func (c *Cursor) ScatteredBytes() int {
+	if !c.scattered.isOn {
+		return 0
+	}
+	return c.scattered.bytesRead
+}
 
 // EndScattered closes those files.
 func (c *Cursor) EndScattered() {
@@ -148,6 +158,7 @@ func (x *scattered) readAt(s *Store, f *file, data []byte, position int64) bool 
 		}
 		x.files[f.number] = handle
 	}
+	x.bytesRead += max(len(data), pieceSize)
 	n, _ := handle.ReadAt(data, position)
 	return n == len(data)
 }
