@@ -39,6 +39,7 @@ var (
 	Log        = Workload{"log", func() driver { return &logDriver{config: pubsub.LogConfig{SegmentSize: 16 << 10, MaxBytes: 64 << 10}} }}
 	DefaultLog = Workload{"log-defaults", func() driver { return &logDriver{} }}
 	DelayedLog = Workload{"log-delayed", newDelayedLogDriver}
+	TenantLog  = Workload{"log-tenants", newTenantLogDriver}
 	FullLog    = Workload{"log-full", newFullLogDriver} // fills the file system of its directory
 	Bolt       = Workload{"bolt", func() driver { return &quorumDriver{openStorage: openBolt} }}
 	Pebble     = Workload{"pebble", func() driver { return &quorumDriver{openStorage: openPebble} }}
