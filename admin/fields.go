@@ -19,6 +19,7 @@ var routeFields = map[string][]string{
 	adminapi.PathPromote:     {"part", "name"},
 	adminapi.PathForget:      {"part", "name"},
 	adminapi.PathDeadLetters: {"part", "topic", "group", "offset", "key", "keyBase64", "limit"},
+	adminapi.PathHotTenants:  {"part", "topic"},
 	adminapi.PathDiscard:     {"part", "topic", "group", "offset", "key", "keyBase64", "limit"},
 	adminapi.PathRedeliver:   {"part", "topic", "group", "offset", "key", "keyBase64"},
 	adminapi.PathMove:        {"part", "topic", "group", "offset", "since"},
