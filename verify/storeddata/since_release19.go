@@ -3,16 +3,26 @@
 package main
 
 import (
+	"bytes"
+	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"os"
+	"slices"
+	"strings"
 	"time"
 
+	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/table"
+	"github.com/parley-go/parley/retry"
 )
 
 func init() {
 	kinds["raft/table"] = kind{func() { withTable(fillTable) }, func() { withTable(func(*raft.Node, *table.DB) {}) }}
+	kinds["pubsub/tenants"] = kind{func() { check(fillTenants().Close()) }, readTenants}
+	kinds["pubsub/tenants-backup"] = kind{writeTenantsBackup, readTenantsBackup}
 }
 
 type tableOrder struct {
@@ -58,4 +68,94 @@ func fillTable(node *raft.Node, db *table.DB) {
 		break
 	}
 	fill("log")
+}
+
+// consumeHooks runs a group with one handler, until that has got so many messages.
+func consumeHooks(l *pubsub.Log, separator string, count int, handle func(pubsub.Message) error) {
+	running, stop := context.WithCancel(ctx)
+	defer stop()
+	group := pubsub.Group{Name: "send", Concurrent: 1, TenantSeparator: separator, Backoff: retry.Constant(time.Hour), Grace: time.Minute}
+	err := l.Consume(running, "hooks", group, func(_ context.Context, m pubsub.Message) error {
+		if count--; count == 0 {
+			stop()
+		}
+		return handle(m)
+	})
+	if !errors.Is(err, context.Canceled) {
+		check(err)
+	}
+}
+
+// fillTenants gives the separator to an existing group. It leaves messages in the lines of three tenants,
+// a retry, a dead letter, a delayed message and an unread one.
+func fillTenants() *pubsub.Log {
+	l := openLog()
+	must(l.Append(ctx, "hooks", "early::1", nil))
+	consumeHooks(l, "", 1, func(pubsub.Message) error { return nil })
+	must(l.Append(ctx, "hooks", "retried::1", nil))
+	must(l.Append(ctx, "hooks", "dead::1", nil))
+	must(l.Append(ctx, "hooks", "delayed::1", nil, pubsub.DeliverAt(time.Now().AddDate(1, 0, 0))))
+	next := map[string][]uint64{}
+	add := func(key string) {
+		next[key] = append(next[key], uint64(must(l.Append(ctx, "hooks", key, []byte(key)))))
+	}
+	for i := range 30 {
+		add(fmt.Sprint("large::", i%3))
+	}
+	for range 5 {
+		add("small::1")
+		add("\xff")
+	}
+	consumeHooks(l, "::", 8, func(m pubsub.Message) error {
+		switch m.Key {
+		case "retried::1":
+			return errors.New("later")
+		case "dead::1":
+			return retry.Permanent(errors.New("gone"))
+		}
+		next[m.Key] = next[m.Key][1:]
+		return nil
+	})
+	add("unread::1")
+	showTenants(l)
+	showNext(next, true)
+	return l
+}
+
+func showTenants(l *pubsub.Log) {
+	showLog(l)
+	s := must(l.Status(ctx, "hooks", "send"))
+	fmt.Println("delayed", s.Delayed, "hot tenant", s.HotTenant, s.HotTenantWaiting)
+}
+
+func showNext(offsets map[string][]uint64, smallPasses bool) {
+	for _, key := range slices.Sorted(maps.Keys(offsets)) {
+		fmt.Printf("delivered next: %q %v\n", key, offsets[key])
+	}
+	fmt.Println("the small tenant ends before the large one:", smallPasses)
+}
+
+func readTenants() {
+	l := openLog()
+	showTenants(l)
+	s := must(l.Status(ctx, "hooks", "send"))
+	next, last := map[string][]uint64{}, ""
+	consumeHooks(l, "::", s.Waiting-s.Delayed, func(m pubsub.Message) error {
+		next[m.Key], last = append(next[m.Key], uint64(m.Offset)), m.Key
+		return nil
+	})
+	showNext(next, strings.HasPrefix(last, "large::"))
+	check(l.Close())
+}
+
+func writeTenantsBackup() {
+	l := fillTenants()
+	var b bytes.Buffer
+	check(errors.Join(l.Backup(ctx, &b), l.Close(), os.RemoveAll("log")))
+	save("backup", b.Bytes())
+}
+
+func readTenantsBackup() {
+	check(pubsub.RestoreLog(ctx, "log", bytes.NewReader(load("backup"))))
+	readTenants()
 }
