@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
 	"strconv"
 	"strings"
@@ -203,7 +204,7 @@ func (d *tenantLogDriver) handleAllBut(ctx context.Context, left int, separator 
 // handle runs a consumer until at least so many deliveries have succeeded.
 func (d *tenantLogDriver) handle(ctx context.Context, count int, separator string) error {
 	config := pubsub.Group{
-		Name: group, Concurrent: 2, TenantSeparator: separator,
+		Name: group, Concurrent: 2, TenantSeparator: separator, Logger: slog.New(slog.DiscardHandler),
 		MaxDeliveries: math.MaxInt, Backoff: retry.Constant(time.Millisecond), Grace: time.Minute,
 	}
 	consuming, stop := context.WithCancel(ctx)
