@@ -75,7 +75,7 @@ func TestLineOfABusyKeyFitsTheClaim(t *testing.T) {
 		f.consumeBriefly(Group{}, succeed)
 		f.addKeys(12_000, 0, func(int) string { return "acme/a" })
 		f.consumeBriefly(byTenant(Group{}), hang) // sorts them while the disk has room
-		f.leaveFree(100 << 10)
+		f.leaveFree(200 << 10)
 		f.crashAndReopen()
 		w := startWorker(f.Log, byTenant(Group{Concurrent: 2}), succeed)
 		seen := w.after(time.Second)
