@@ -34,7 +34,7 @@ var headlines = []headline{
 	{"gossip: idle traffic, 64 simulated nodes", "memberlist", "gossip", "Quiet", "nodes=64 | bytes-per-second"},
 	{"gossip: idle goroutines, 64 simulated nodes", "memberlist", "gossip", "Quiet", "nodes=64 | goroutines"},
 	{"gossip: idle traffic on real TCP, 250 ms apart", "memberlist", "network", "Membership", "rtt=250ms | bytes-per-second"},
-	{"transport/tcp: traffic of an idle connection", "gRPC, which sends no pings", "network", "Calls", "rtt=2ms | idle-bytes-per-second"},
+	{"transport/tcp: idle traffic after a large call", "gRPC with a ping every 10 s", "network", "Calls", "rtt=2ms | idle-bytes-per-second"},
 	{"cache: many misses, with a load that costs nothing", "otter, groupcache", "cache", "Misses", "keys=loop, load=0s | time"},
 	{"pubsub: consume from a Log over TCP, one handler", "NATS JetStream, with each result confirmed", "pubsub", "Consume", "messages=1000, handlers=1, via=TCP | messages/s"},
 	{"pubsub/kafka: processor time, empty handlers", "franz-go with a goroutine for each partition", "kafka", "EmptyHandlers", "handler=empty | cpu-µs/record"},

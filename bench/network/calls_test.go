@@ -11,13 +11,12 @@ import (
 	"github.com/stretchr/testify/require"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/keepalive"
 	"google.golang.org/protobuf/types/known/wrapperspb"
 )
 
 // A caller sends a request from the first host to the second, which responds with 100 bytes.
 type caller func(ctx context.Context, request []byte) error
-
-var callers = []column[caller]{{"parley", startTCP}, {"grpc", startGRPC}}
 
 func (c caller) ready() error { return c.call(context.Background(), smallSize)() }
 
@@ -30,22 +29,35 @@ func (c caller) call(ctx context.Context, size int) operation {
 	}
 }
 
-// BenchmarkCalls compares transport/tcp with gRPC, which sends no keep-alive pings by default. After a
-// first call, it makes nine calls of 100 bytes and one of 40 kB, and then idles for 5 s. The times are in
-// round trips. The least is 1 for a small call, and 2 for the large one because of the slow start of TCP.
-// Parley opens another connection for its first large body.
+// grpcPingInterval is the shortest time between keep-alive pings that a client of gRPC accepts.
+const grpcPingInterval = 10 * time.Second
+
+// BenchmarkCalls compares transport/tcp with gRPC. After a first call, it makes nine calls of 100 bytes
+// and one of 40 kB. The times are in round trips. The least is 1 for a small call, and 2 for the large
+// one because of the slow start of TCP. Parley opens another connection for its first large body.
+//
+// After a pause of 5 s, it counts the idle traffic for a minute. gRPC sends no keep-alive pings by
+// default. Here its client sends one every 10 s, which is the shortest interval that a client accepts.
+// Parley sends one every 1.25 s on each of its two connections, and notices a silent peer within 5 s.
+// The client of gRPC needs up to 30 s, with its default timeout for a ping.
 func BenchmarkCalls(b *testing.B) {
-	table[caller]{2, allLinks, callers, func(c caller, s *site) (figures, error) {
+	// The pause keeps the pings of gRPC away from both ends of the period, so that each run counts six.
+	pause, period := grpcPingInterval/2, time.Minute
+	if testing.Short() {
+		pause, period = time.Second, time.Second
+	}
+	columns := []column[caller]{{"parley", startTCP}, {"grpc", startGRPCWithPings}}
+	table[caller]{2, allLinks, columns, func(c caller, s *site) (figures, error) {
 		const calls = 9
 		var small *outcomes
 		bytes := s.bytesOf(func() { small = inSequence(calls, c.call(b.Context(), smallSize)) })
 		large := inSequence(1, c.call(b.Context(), 40_000))
-		time.Sleep(2 * s.Shape().RoundTrip) // for the last acknowledgements
+		time.Sleep(pause)
 		return figures{
 			"small-call":            small.medianIn(s.Shape().RoundTrip),
 			"first-large-call":      large.medianIn(s.Shape().RoundTrip),
 			"bytes/small-call":      bytes / calls,
-			"idle-bytes-per-second": s.idleBytes(5 * time.Second),
+			"idle-bytes-per-second": s.idleBytes(period),
 		}, nil
 	}}.run(b)
 }
@@ -54,7 +66,7 @@ func BenchmarkCalls(b *testing.B) {
 // and 20 ms. After 5 s, it measures for 5 s which share of the link the completed requests take, and the
 // median time of small calls beside them. Here the columns run one after the other.
 func BenchmarkBulkCalls(b *testing.B) {
-	for _, c := range callers {
+	for _, c := range []column[caller]{{"parley", startTCP}, {"grpc", startGRPC}} {
 		table[caller]{2, allLinks, []column[caller]{c}, measureBulk}.run(b)
 	}
 }
@@ -88,10 +100,20 @@ func startTCP(t testing.TB, s *site) caller {
 	}
 }
 
-func startGRPC(t testing.TB, s *site) caller {
+func startGRPC(t testing.TB, s *site) caller { return startGRPCWithOptions(t, s, nil, nil) }
+
+// startGRPCWithPings also lets the server permit the pings, because it would close the connection otherwise.
+func startGRPCWithPings(t testing.TB, s *site) caller {
+	policy := keepalive.EnforcementPolicy{MinTime: grpcPingInterval / 2, PermitWithoutStream: true}
+	pings := keepalive.ClientParameters{Time: grpcPingInterval, PermitWithoutStream: true}
+	return startGRPCWithOptions(t, s,
+		[]grpc.ServerOption{grpc.KeepaliveEnforcementPolicy(policy)}, []grpc.DialOption{grpc.WithKeepaliveParams(pings)})
+}
+
+func startGRPCWithOptions(t testing.TB, s *site, serverOptions []grpc.ServerOption, dialOptions []grpc.DialOption) caller {
 	from, to := s.Hosts[0], s.Hosts[1]
 	response := wrapperspb.Bytes(randomBytes(smallSize))
-	server := grpc.NewServer(grpc.Creds(credentials.NewTLS(s.mutualTLS(t, to))))
+	server := grpc.NewServer(append(serverOptions, grpc.Creds(credentials.NewTLS(s.mutualTLS(t, to))))...)
 	server.RegisterService(&grpc.ServiceDesc{ServiceName: "Bench", Methods: []grpc.MethodDesc{{
 		MethodName: "Call",
 		Handler: func(_ any, _ context.Context, decode func(any) error, _ grpc.UnaryServerInterceptor) (any, error) {
@@ -102,8 +124,8 @@ func startGRPC(t testing.TB, s *site) caller {
 	require.NoError(t, err)
 	go server.Serve(listener)
 	t.Cleanup(server.Stop)
-	client, err := grpc.NewClient("passthrough:///"+peerAddress(to),
-		grpc.WithContextDialer(from.Dial), grpc.WithTransportCredentials(credentials.NewTLS(s.mutualTLS(t, from))))
+	client, err := grpc.NewClient("passthrough:///"+peerAddress(to), append(dialOptions,
+		grpc.WithContextDialer(from.Dial), grpc.WithTransportCredentials(credentials.NewTLS(s.mutualTLS(t, from))))...)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = client.Close() })
 	return func(ctx context.Context, request []byte) error {

@@ -8,11 +8,11 @@
 // link of its own with 100 Mbit/s, unless a row names another rate. The rate and the loss apply to each
 // direction, and a full link buffers 100 ms. TCP uses CUBIC. Bytes are those of whole IP packets.
 //
-// All systems have their default timers, and use mutual TLS, except that memberlist has a shared key.
-// The stores have three processes that sync their writes. There, "parley" is examples/kv with -mode cp,
-// and "parley-ap" is its default mode, which has no leader, so that its first node takes that place. Each
-// client runs on the node of its server. A command fails after 2 s, which is the default of kv. Each server
-// gets one write before a measurement.
+// All systems have their default timers, unless a table says otherwise. They use mutual TLS, except that
+// memberlist has a shared key. The stores have three processes that sync their writes. There, "parley" is
+// examples/kv with -mode cp, and "parley-ap" is its default mode, which has no leader, so that its first
+// node takes that place. Each client runs on the node of its server. A command fails after 2 s, which is
+// the default of kv. Each server gets one write before a measurement.
 //
 // The cells of a table mostly wait, so they usually run at the same time, each on nodes of its own. They share
 // the processors, which shows in the times at 2 ms. The output of the program says how many packets

@@ -22,19 +22,25 @@ import (
 	"github.com/parley-go/parley/gossip"
 )
 
-// BenchmarkMembership compares gossip with memberlist and its timers for a LAN, on 16 nodes. After 10 s,
-// it counts the bytes of a quiet node for 30 s, which is the interval in which memberlist exchanges its
-// state. Then it drops all packets from and to one node, and measures the time until all others have
-// removed it, at most 20 s. False failures are the reports in the 40 s before that cut. All runs take
-// place at the same time.
+// BenchmarkMembership compares gossip with memberlist and its timers for a LAN, on 16 nodes. It first
+// waits a minute for the steady state. In that time Parley opens its connections, and each node of
+// memberlist begins to exchange its state every 30 s. It then counts the bytes of a quiet node for a
+// minute, which includes two such exchanges for each node. Then it drops all packets from and to one node,
+// and measures the time until all others have removed it, at most 20 s. False failures are the reports in
+// the two minutes before that cut. All runs take place at the same time.
 func BenchmarkMembership(b *testing.B) {
+	// A node of memberlist waits up to 30 s at random, and then a whole interval, before its first exchange.
+	warmUp, period := time.Minute, time.Minute
+	if testing.Short() {
+		warmUp, period = time.Second, time.Second
+	}
 	runs, _ := strconv.Atoi(os.Getenv("BENCH_RUNS"))
 	links := slices.Repeat([]wan.Shape{far, lossy(middle)}, max(1, runs))
 	columns := []column[*members]{{"parley", startGossip}, {"memberlist", startMemberlist}}
 	table[*members]{16, links, columns, func(m *members, s *site) (figures, error) {
 		m.failures.Store(0)
-		time.Sleep(10 * time.Second)
-		bytes := s.idleBytes(30*time.Second) / float64(len(s.Hosts))
+		time.Sleep(warmUp)
+		bytes := s.idleBytes(period) / float64(len(s.Hosts))
 		falseFailures := m.failures.Load()
 		last := len(s.Hosts) - 1
 		s.Isolate(last)
