@@ -57,8 +57,8 @@ func queueWithTenant(t *testing.T, key, separator string) *pubsub.Log {
 func TestQueueListShowsAnyTenantAsText(t *testing.T) {
 	for _, c := range []struct{ name, tenant, shown string }{
 		{"plain", "acme", `"acme"`},
-		{"no key", "", "(no key)"},
-		{"like no key", "(no key)", `"(no key)"`},
+		{"no name", "", "(no name)"},
+		{"like no name", "(no name)", `"(no name)"`},
 		{"spaces", " a  1 ", `" a  1 "`},
 		{"control characters", "a\r\n\x00\x1b[2J\u009b\u202e", `"a\r\n\x00\x1b[2J\u009b\u202e"`},
 		{"not UTF-8", "\xff\x9bü", `"\xff\x9bü"`},

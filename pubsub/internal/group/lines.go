@@ -35,7 +35,6 @@ func tenantOfLine(key uint64) uint32 { return uint32(key >> 1) }
 func (s *State) Serve(settings Tenants) {
 	x := &s.tenants
 	if settings.Separator != "" && settings.Separator != x.separator && !s.AnyLine() {
-		s.forgetTenants()
 		x.separator = strings.Clone(settings.Separator)
 	}
 	x.asked, x.limit = settings.Separator != "" && settings.Separator == x.separator, settings.Limit
@@ -44,13 +43,12 @@ func (s *State) Serve(settings Tenants) {
 // Separator returns what ends the tenant in a key.
 func (s *State) Separator() string { return s.tenants.separator }
 
-// Sorts reports whether the caller must use Sort and SortDue in place of Add and AdmitDue. It should
-// then sort all messages that it can.
-func (s *State) Sorts() bool { return s.tenants.asked }
+// ReadsAhead reports whether the caller should Sort all messages that it can. For a consumer with
+// another separator or none, it sorts only when Decide asks, so that the lines can end.
+func (s *State) ReadsAhead() bool { return s.tenants.asked }
 
-// drainsLines reports whether the group takes no message for now, because the consumer that is being
-// served has another separator than the lines, or none. If it added to them, they might never end.
-func (s *State) drainsLines() bool { return s.AnyLine() && !s.tenants.asked }
+// Sorts reports whether the caller must use Sort and SortDue in place of Add and AdmitDue.
+func (s *State) Sorts() bool { return s.tenants.asked || s.AnyLine() }
 
 // AnyLine reports whether a message waits in the line of its tenant.
 func (s *State) AnyLine() bool { return s.waiting.lines > 0 }

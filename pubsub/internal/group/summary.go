@@ -43,8 +43,7 @@ type Topic struct {
 func Summarize[Offset ~uint64](s *State, now int64, topic Topic) Summary[Offset] {
 	status := s.Status(now)
 	unreached := max(topic.End, s.next) - s.next
-	waitsOutside := unreached > 0 && !topic.HasRoom || s.dueWaitsForRoom(topic.WallClock, topic.Window)
-	waitsForRoom := waitsOutside && !s.drainsLines() || s.lineWaitsForRoom(topic.Window)
+	waitsForRoom := unreached > 0 && !topic.HasRoom || s.dueWaitsForRoom(topic.WallClock, topic.Window) || s.lineWaitsForRoom(topic.Window)
 	summary := Summary[Offset]{
 		Waiting:       int(min(unreached+uint64(s.Len()), math.MaxInt)) - status.Leased - status.Retrying,
 		Leased:        status.Leased,

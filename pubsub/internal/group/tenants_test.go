@@ -51,14 +51,13 @@ func (s *simulation) drawTenants(r *Request) {
 
 func (s *simulation) serve(settings Tenants) {
 	s.state.Serve(settings)
-	if settings.Separator != "" && settings.Separator != s.separator && len(s.lines) == 0 {
+	if settings.Separator != "" && len(s.lines) == 0 {
 		s.separator = settings.Separator
-		for _, m := range s.window {
-			m.tenant = 0
-		}
 	}
 	s.asked = settings.Separator != "" && settings.Separator == s.separator
 }
+
+func (s *simulation) sorts() bool { return s.asked || len(s.lines) > 0 }
 
 func (s *simulation) sortDue(m Message) {
 	offset, _ := s.state.NextDue(s.now)
