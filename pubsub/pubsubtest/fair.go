@@ -53,7 +53,7 @@ func repeatsGetALaterMessage(f *fixture, failure error, window int) {
 }
 
 func repeatPassesABacklog(f *fixture) {
-	f.append("a", "b", "c")
+	f.append("acme/a", "acme/b", "acme/c") // different tenants would take turns
 	c := f.consume(newEndlessGroup(), nil)
 	c.want(1).result <- errHandler
 	c.want(1).result <- nil

@@ -33,7 +33,7 @@ func (s *State) Decide(now int64, r *Request, canExtend func() bool) (Action, Me
 			return Extend, Message{}
 		}
 		return Stop, Message{}
-	case s.tenants.asked && c.item.tenant == 0: // a redelivered dead letter, or one from before the separator
+	case s.Sorts() && c.item.tenant == 0: // a redelivered dead letter, or one from before the separator
 		return Assign, c.item.Message
 	case s.yields(c) && canExtend():
 		return ExtendFirst, c.item.Message

@@ -43,11 +43,8 @@ func (s *State) Serve(settings Tenants) {
 // Separator returns what ends the tenant in a key.
 func (s *State) Separator() string { return s.tenants.separator }
 
-// ReadsAhead reports whether the caller should Sort all messages that it can. For a consumer with
-// another separator or none, it sorts only when Decide asks, so that the lines can end.
-func (s *State) ReadsAhead() bool { return s.tenants.asked }
-
-// Sorts reports whether the caller must use Sort and SortDue in place of Add and AdmitDue.
+// Sorts reports whether the caller must use Sort and SortDue in place of Add and AdmitDue. It should
+// then sort all messages that it can.
 func (s *State) Sorts() bool { return s.tenants.asked || s.AnyLine() }
 
 // AnyLine reports whether a message waits in the line of its tenant.

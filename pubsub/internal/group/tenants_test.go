@@ -130,7 +130,7 @@ func (s *simulation) checkTurn(r *Request, next *modelMessage, free []*modelMess
 	if next == nil || next.Losses > 0 {
 		return
 	}
-	expect(s, "a delivery lacks its tenant", false, s.asked && next.tenant == 0)
+	expect(s, "a delivery lacks its tenant", false, s.sorts() && next.tenant == 0)
 	expect(s, "a tenant exceeds its limit", false, s.isAtLimit(r, next.tenant))
 	if leases := s.leasesOf(next.tenant); next.tenant != 0 {
 		expect(s, "a tenant passes one with fewer leases", true, leases == fewest[firstDelivery] || leases == slices.Min(fewest[1:]))
