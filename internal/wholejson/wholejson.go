@@ -6,7 +6,8 @@
 //   - Fields with the tag `json:"-"`, and the locks of package sync, hold no data.
 //   - A value in an interface comes back in the types of encoding/json, such as float64 or map[string]any.
 //   - A time.Time keeps its instant and its offset, but not the name of its zone.
-//   - A json.RawMessage loses the white space between its tokens, and a nil one comes back as null.
+//   - A json.RawMessage loses the white space between its tokens, and a nil one comes back as null. From
+//     Go 1.27 on, the characters U+2028 and U+2029 in it come back as escapes.
 //   - Any other type that declares both its encoder and its decoder decides what belongs to its value.
 package wholejson
 
@@ -169,6 +170,9 @@ func offsetHasSeconds(t time.Time) bool {
 	return offset%60 != 0
 }
 
+// escapeSeparators does what encoding/json does from Go 1.27 on, even with SetEscapeHTML(false).
+var escapeSeparators = strings.NewReplacer("\u2028", `\u2028`, "\u2029", `\u2029`)
+
 func compareRawMessage(raw, back []byte) error {
 	var compact bytes.Buffer
 	switch {
@@ -176,7 +180,7 @@ func compareRawMessage(raw, back []byte) error {
 		return nil
 	case len(back) == 0:
 		return errChanged
-	case json.Compact(&compact, raw) != nil || !bytes.Equal(compact.Bytes(), back):
+	case json.Compact(&compact, raw) != nil || escapeSeparators.Replace(compact.String()) != escapeSeparators.Replace(string(back)):
 		return errRawMessage
 	}
 	return nil
