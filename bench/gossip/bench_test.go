@@ -74,10 +74,11 @@ func BenchmarkHalfCrash(b *testing.B)      { compareTimes(b, crashHalf, 5, 16, 6
 func BenchmarkPartitionHeals(b *testing.B) { compareTimes(b, partition(90*time.Second), 16, 64) }
 
 // BenchmarkQuiet measures what one node costs with its transport, for a minute in which nothing happens.
-// That minute begins 15 to 20 s after the cluster has formed, so Parley still has the connections of the
-// start. Most of its bytes are the pings of transport/tcp. The table counts what a node writes to its
-// sockets. It leaves out the headers of IP, UDP and TCP and the acknowledgements of TCP, which cost Parley
-// more than memberlist. The section network counts those too.
+// That minute begins six minutes after the cluster has formed. By then Parley has closed the connections
+// that only the start needed, and each node of memberlist exchanges its state regularly. Most of Parley's
+// bytes are the pings of transport/tcp. The table counts what a node writes to its sockets. It leaves out
+// the headers of IP, UDP and TCP and the acknowledgements of TCP, which cost Parley more than memberlist.
+// The section network counts those too.
 func BenchmarkQuiet(b *testing.B) {
 	compare(b, "", []int{16, 64}, unencrypted, quiet)
 	compare(b, "/encrypted=true", []int{16}, encrypted, quiet)
@@ -86,7 +87,8 @@ func BenchmarkQuiet(b *testing.B) {
 func quiet(t *testing.T, seed uint64, size int, i impl) map[string]float64 {
 	results := map[string]float64{}
 	simulate(t, seed, size, i, func(c *cluster) {
-		c.settle()
+		c.waitComplete()
+		time.Sleep(6 * time.Minute) // longer than the default of tcp.Config.IdleTimeout
 		for _, node := range c.nodes {
 			node.reset()
 		}
