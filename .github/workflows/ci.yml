@@ -23,7 +23,7 @@ jobs:
           - { name: library, steps: format golden test sync-delay newest-go 32bit windows fuzz bench }
           - { name: real processes, steps: verify examples data upgrade }
           - { name: adapters, steps: adapters nats kafka behaviour-sample installs }
-          - { name: model of Raft, steps: model }
+          - { name: models, steps: model }
           - { name: govulncheck, steps: vulnerabilities }
     runs-on: ubuntu-latest
     timeout-minutes: 60
