@@ -23,14 +23,13 @@ import (
 )
 
 // BenchmarkMembership compares gossip with memberlist and its timers for a LAN, on 16 nodes. It first
-// waits a minute for the steady state. In that time Parley opens its connections, and each node of
-// memberlist begins to exchange its state every 30 s. It then counts the bytes of a quiet node for a
-// minute, which includes two such exchanges for each node. Then it drops all packets from and to one node,
-// and measures the time until all others have removed it, at most 20 s. False failures are the reports in
-// the two minutes before that cut. All runs take place at the same time.
+// waits six minutes for the steady state. In that time Parley closes the connections that only the start
+// needed, and each node of memberlist begins to exchange its state every 30 s. It then counts the bytes of
+// a quiet node for a minute, which includes two such exchanges for each node. Then it drops all packets
+// from and to one node, and measures the time until all others have removed it, at most 20 s. False
+// failures are the reports in the seven minutes before that cut. All runs take place at the same time.
 func BenchmarkMembership(b *testing.B) {
-	// A node of memberlist waits up to 30 s at random, and then a whole interval, before its first exchange.
-	warmUp, period := time.Minute, time.Minute
+	warmUp, period := 6*time.Minute, time.Minute // tcp.Config.IdleTimeout is 5 min by default
 	if testing.Short() {
 		warmUp, period = time.Second, time.Second
 	}
