@@ -15,6 +15,7 @@ import (
 
 	"github.com/parley-go/parley/internal/segment"
 	"github.com/parley-go/parley/pubsub/internal/group"
+	"github.com/parley-go/parley/transport"
 	"github.com/parley-go/parley/transport/mem"
 )
 
@@ -109,11 +110,11 @@ func TestOnlyTenantsNeedTheNewVersions(t *testing.T) {
 
 func TestRequestsWithTenantsKeepTheirBytes(t *testing.T) {
 	lease := request{
-		knowsTenants: true, op: opLease, topic: "topic", group: "group", room: 20, window: 21,
+		op: opLease, topic: "topic", group: "group", room: 20, window: 21,
 		lease: group.Request{Consumer: 22, Number: 23, Lease: 24, MaxDeliveries: 25, Fair: true, Tenants: group.Tenants{Separator: "::", Limit: 26}},
 	}
-	status := request{knowsTenants: true, op: opStatus, topic: "topic", group: "group"}
-	answer := response{knowsTenants: true, status: &Status{HotKey: "key", HotKeyWaiting: 27, HotTenant: "tenant", HotTenantWaiting: 28}}
+	status := request{op: opStatus, topic: "topic", group: "group"}
+	answer := response{status: &Status{HotKey: "key", HotKeyWaiting: 27, HotTenant: "tenant", HotTenantWaiting: 28}}
 	requireGolden(t, "testdata/release19/wire.txt", fmt.Sprintf("lease %x\nstatus %x\nresponse %x\n", lease.encode(), status.encode(), answer.encode()))
 	var gotLease request
 	var gotAnswer response
@@ -122,36 +123,52 @@ func TestRequestsWithTenantsKeepTheirBytes(t *testing.T) {
 	require.Equal(t, answer.status, gotAnswer.status)
 }
 
-func TestClientOfAServerThatKnowsNoTenants(t *testing.T) {
+// joinTwo returns the transports of the nodes "server" and "caller".
+func joinTwo(t *testing.T) (server, caller transport.Transport) {
+	network := mem.NewNetwork()
+	server, err := network.Join("server")
+	require.NoError(t, err)
+	t.Cleanup(func() { server.Close() })
+	caller, err = network.Join("caller")
+	require.NoError(t, err)
+	t.Cleanup(func() { caller.Close() })
+	return server, caller
+}
+
+func TestRequestInVersion4GetsItsResponseInVersion4(t *testing.T) {
 	withLog(t, LogConfig{}, func(t *testing.T, f *fixture) {
-		network := mem.NewNetwork()
-		server, err := network.Join("server")
+		server, caller := joinTwo(t)
+		stop, err := Serve(server, f.Log)
 		require.NoError(t, err)
-		defer server.Close()
-		caller, err := network.Join("caller")
+		defer stop()
+
+		q := request{inVersion4: true, op: opAppend, topic: "t", body: (&body{}).encode()}
+		data, err := caller.Call(t.Context(), "server", service, q.encode())
 		require.NoError(t, err)
-		defer caller.Close()
-		server.Serve(service, func(ctx context.Context, from string, data []byte) ([]byte, error) {
-			if data[0] > wireVersion { // as v0.18.0 answers
-				r := errorResponse(ErrNewerFormat)
-				return encode(1, 0, r.fields), nil
-			}
-			r, err := f.handleRemote(ctx, from, data)
-			return r.encode(), err
+		var r response
+		require.NoError(t, r.decode(data))
+		require.Equal(t, response{inVersion4: true, offset: 1}, r)
+	})
+}
+
+// A Transport of the user's own does not refuse such a server.
+func TestClientOfAServerThatKnowsOnlyVersion4SaysWhatToDo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		server, caller := joinTwo(t)
+		server.Serve(service, func(context.Context, string, []byte) ([]byte, error) {
+			r := errorResponse(ErrNewerFormat)
+			return encode(1, 0, r.fields), nil // as v0.18.0 answers
 		})
 		client, err := Connect(caller, "server")
 		require.NoError(t, err)
 		defer client.Close()
 
-		f.add(2, "acme/1")
-		w := startWorker(client, Group{}, hang)
-		defer w.stop()
-		require.Equal(t, []string{"1/1"}, w.after(time.Second))
-		s, err := client.Status(t.Context(), "t", "g")
-		require.NoError(t, err)
-		require.Equal(t, 2, s.Unsettled())
-		err = client.Consume(t.Context(), "t", byTenant(Group{Name: "g"}), hang)
-		require.ErrorIs(t, err, ErrNewerFormat)
-		require.ErrorContains(t, err, "TenantSeparator, upgrade it first")
+		_, appendErr := client.Append(t.Context(), "t", "", nil, ID("id"))
+		_, statusErr := client.Status(t.Context(), "t", "g")
+		consumeErr := client.Consume(t.Context(), "t", Group{Name: "g"}, hang)
+		for _, err := range []error{appendErr, statusErr, consumeErr} {
+			require.ErrorIs(t, err, ErrNewerFormat)
+			require.ErrorContains(t, err, "upgrade the older node")
+		}
 	})
 }
