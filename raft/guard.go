@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/parley-go/parley/internal/raftguard"
 	"github.com/parley-go/parley/raft/internal/peer"
@@ -50,6 +51,19 @@ func (n *Node) unlessNewGroup(ctx context.Context, check func() error) error {
 		return nil
 	}
 	return check()
+}
+
+// checkGrowth refuses a membership with other nodes if the guard keeps this node alone.
+func (n *Node) checkGrowth(m Membership) error {
+	guard, ok := n.config.Storage.(raftguard.BuiltInStorage)
+	others := without(slices.Concat(m.Voters, m.Learners), n.local.name)
+	if !ok || len(others) == 0 {
+		return nil
+	}
+	if obstacle := guard.GrowthObstacle(); obstacle != "" {
+		return fmt.Errorf("%w: %s", ErrMembership, obstacle)
+	}
+	return nil
 }
 
 // releaseGuards is called when the node no longer uses its storage.
