@@ -32,7 +32,11 @@ func startServer(p process, group raft.Config) (*server.Server, error) {
 	for i := range p.Peers {
 		config.Voters = append(config.Voters, fmt.Sprint(i))
 	}
-	return server.Start(config)
+	s, err := server.Start(config)
+	if err != nil || !p.StartsCluster {
+		return s, err
+	}
+	return s, s.StartNewCluster()
 }
 
 func startParley(p process) (proposeFunc, error) {

@@ -26,15 +26,19 @@ type process struct {
 	Library, Dir, Listen string
 	Position             int
 	Peers                []string
+	StartsCluster        bool // this is the first start of the first server
 }
 
 type proposeFunc func(command []byte) error
 
 // starter returns a function that starts the servers of a library.
 func starter(library string) func(b *testing.B, dir string, count int) servers.Cluster {
+	used := map[string]bool{} // the directories that have a cluster
 	return func(b *testing.B, dir string, count int) servers.Cluster {
+		isNew := !used[dir]
+		used[dir] = true
 		return servers.StartCommands(b, dir, count, func(i int, peers, clients []string) *exec.Cmd {
-			settings, err := json.Marshal(process{library, filepath.Join(dir, fmt.Sprint(i)), clients[i], i, peers})
+			settings, err := json.Marshal(process{library, filepath.Join(dir, fmt.Sprint(i)), clients[i], i, peers, isNew && i == 0})
 			require.NoError(b, err)
 			cmd := exec.Command(os.Args[0])
 			cmd.Env = append(os.Environ(), serverVariable+"="+string(settings))

@@ -26,15 +26,17 @@ import (
 // nodeVariable tells a process of this test program to run a server.Server. It has nodeSettings in JSON.
 const nodeVariable = "BENCH_NETWORK_NODE"
 
-// nodeSettings are fields of server.Config.
+// nodeSettings are mostly fields of server.Config.
 type nodeSettings struct {
 	Name, Listen, Dir, Certificates string
 	Seeds, Voters                   []string
+	StartsCluster                   bool // no benchmark restarts this node
 }
 
 // nodeCommand returns the command of a node with the default settings.
 func nodeCommand(t testing.TB, s *site, h *wan.Host) *exec.Cmd {
 	settings := nodeSettings{Name: h.Name, Listen: peerAddress(h), Dir: s.path(h, "data"), Certificates: s.path(h, "certs")}
+	settings.StartsCluster = h == s.Hosts[0]
 	for _, peer := range s.Hosts {
 		settings.Seeds = append(settings.Seeds, peerAddress(peer))
 		settings.Voters = append(settings.Voters, peer.Name)
@@ -58,6 +60,11 @@ func runNode(text string) error {
 	})
 	if err != nil {
 		return err
+	}
+	if s.StartsCluster {
+		if err := node.StartNewCluster(); err != nil {
+			return err
+		}
 	}
 	listener, err := net.Listen("tcp", clientAddress)
 	if err != nil {

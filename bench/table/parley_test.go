@@ -237,6 +237,7 @@ func startServers(b testing.TB, newMember func(start func(raft.StateMachine) *se
 			return s
 		}))
 	}
+	require.NoError(b, servers[0].StartNewCluster())
 	for i, s := range servers {
 		if require.NoError(b, s.Node.Ready(b.Context())); s.Node.Status().Role == raft.Leader {
 			members[0], members[i] = members[i], members[0]

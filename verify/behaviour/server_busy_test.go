@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/lease"
 	"github.com/parley-go/parley/server"
@@ -28,6 +30,7 @@ func TestServerBusy(t *testing.T) {
 				defer b.start(w.Join(name), name).Close()
 			}
 			defer close(b.release)
+			startNewCluster(w.T(), b.servers[0])
 			time.Sleep(10 * time.Second)
 
 			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
@@ -48,6 +51,13 @@ func TestServerBusy(t *testing.T) {
 			}
 		})
 	})
+}
+
+// startNewCluster does nothing with the servers of v0.19.0, which begin by themselves.
+func startNewCluster(t *testing.T, voter io.Closer) {
+	if voter, ok := voter.(interface{ StartNewCluster() error }); ok {
+		require.NoError(t, voter.StartNewCluster())
+	}
 }
 
 const busyApplyTime = 250 * time.Millisecond

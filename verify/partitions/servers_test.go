@@ -62,6 +62,7 @@ func (r *run) startServers() (servers []*server.Server) {
 		t.Cleanup(func() { require.NoError(t, s.Close()) })
 		servers = append(servers, s)
 	}
+	require.NoError(t, servers[0].StartNewCluster())
 	time.Sleep(10 * time.Second)
 	dice := r.Rand("leaders", r.pattern.String())
 	state, leases := dice.IntN(len(servers)), dice.IntN(len(servers))

@@ -6,6 +6,8 @@ import (
 	"io"
 	"sync/atomic"
 
+	"github.com/stretchr/testify/require"
+
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/server"
 )
@@ -128,6 +130,7 @@ func startServerWith(n *node, m raft.StateMachine) *server.Server {
 		Cluster: "orders", Name: n.name, Voters: voters, Seeds: []string{"a:7946", "b:7946", "c:7946"},
 		Dir: "/data", Plaintext: true, Machine: n.machine, Logger: quiet, Raft: raft.Config{StateMachine: m},
 	})))
+	n.cell.firstStart.Do(func() { require.NoError(n.cell.world.T(), s.StartNewCluster()) })
 	n.groups = append(n.groups, s.Node, s.Leases.Node())
 	return s
 }

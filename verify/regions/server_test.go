@@ -54,6 +54,7 @@ func (c *cell) startServers() (servers []*server.Server, stateNodes, leaseNodes 
 		stateNodes = append(stateNodes, s.Node)
 		leaseNodes = append(leaseNodes, s.Leases.Node())
 	}
+	require.NoError(c.t, servers[0].StartNewCluster())
 	c.leadFromA(stateNodes)
 	c.leadFromA(leaseNodes)
 	return servers, stateNodes, leaseNodes

@@ -135,6 +135,7 @@ func TestFullTableDisturbsNoNode(t *testing.T) {
 		p.Seeds = added.Seeds
 		p.start("a", "b", "c")
 	}
+	all[0].do("/init")
 	for _, p := range all {
 		p.do("/ready")
 	}

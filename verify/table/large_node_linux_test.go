@@ -85,6 +85,8 @@ func runNode(s settings) {
 func (n *largeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	var err error
 	switch ctx := r.Context(); r.URL.Path {
+	case "/init":
+		err = n.server.StartNewCluster()
 	case "/ready":
 		if err = n.server.Node.Ready(ctx); err == nil {
 			err = n.server.Node.Barrier(ctx)
