@@ -13,7 +13,7 @@ import (
 )
 
 // runVoter stores the leases until ctx ends. Package server brings the flags, the log on disk, the
-// probes, and the guard against a second, empty group.
+// probes, and the wait for an operator before an empty cluster begins.
 func runVoter(ctx context.Context, args []string) error {
 	config := server.Config{Cluster: clusterName, Raft: raft.Config{StateMachine: noState{}}, VerifyName: verifyName}
 	flags := flag.NewFlagSet("rooms voter", flag.ExitOnError)

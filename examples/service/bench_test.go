@@ -69,7 +69,7 @@ func BenchmarkGrowth(b *testing.B) {
 // segmentMiB is the size of a file of the log. The same number of entries may take one file more.
 const segmentMiB = 16
 
-// startShops starts nodes as serve does, and waits until they are ready.
+// startShops starts a new cluster with nodes like those of serve, and waits until they are ready.
 func startShops(b *testing.B, dir string, snapshotEntries int, names ...string) (shops []*api) {
 	authority, err := tcp.NewAuthority()
 	require.NoError(b, err)
@@ -91,6 +91,7 @@ func startShops(b *testing.B, dir string, snapshotEntries int, names ...string) 
 		s.Go(shop.deliverRegularly)
 		shops = append(shops, shop)
 	}
+	require.NoError(b, shops[0].server.StartNewCluster())
 	for _, shop := range shops {
 		require.NoError(b, shop.server.Node.Ready(b.Context()))
 	}

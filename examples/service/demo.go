@@ -62,6 +62,10 @@ func demo(ctx context.Context, out io.Writer) (err error) {
 			return err
 		}
 	}
+	fmt.Fprintln(out, "They are empty, and wait. An operator starts the new cluster with -init-cluster.")
+	if err := process.Run("-init-cluster", filepath.Join(dir, nodes[0].name)); err != nil {
+		return nodes[0].failure(err)
+	}
 	for _, n := range nodes {
 		if err := n.waitFor(ctx, n.http+"/readyz"); err != nil {
 			return err

@@ -4,6 +4,7 @@ package process
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"math/rand/v2"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"os/exec"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 )
 
@@ -58,6 +60,19 @@ func StartWithLog(path string, args ...string) (*Process, error) {
 	}
 	defer log.Close() // the new process has its own descriptor
 	return Start(log, args...)
+}
+
+// Run runs this program again, with other arguments, and waits for it. An error has its standard error.
+func Run(args ...string) error {
+	var stderr strings.Builder
+	p, err := Start(&stderr, args...)
+	if err != nil {
+		return err
+	}
+	if err := p.Wait(); err != nil {
+		return fmt.Errorf("%s: %w: %s", strings.Join(args, " "), err, strings.TrimSpace(stderr.String()))
+	}
+	return nil
 }
 
 // ID returns the process ID.
