@@ -73,6 +73,9 @@ func (c *demoCluster) startFive(ctx context.Context) error {
 	if err := c.start("a", "b", "c", "d", "e"); err != nil {
 		return err
 	}
+	if err := process.Run("serve", "-init-cluster", filepath.Join(c.dir, "a")); err != nil { // as an operator does, once
+		return err
+	}
 	if err := c.writeKeys(ctx); err != nil {
 		return err
 	}

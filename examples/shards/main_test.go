@@ -74,14 +74,20 @@ type site struct {
 	nodes map[string]*node
 }
 
-func (s *site) start(machine *sim.Transport, voters ...string) {
-	n, err := startNode(server.Config{
+func configOf(machine *sim.Transport, voters []string) server.Config {
+	return server.Config{
 		Cluster: "test", Name: machine.Local(), Voters: voters, Seeds: []string{"nodes:7946"}, Dir: "/data", Plaintext: true,
 		Logger: slog.New(slog.DiscardHandler), Machine: machine,
-	})
+	}
+}
+
+func (s *site) start(machine *sim.Transport, voters ...string) {
+	n, err := startNode(configOf(machine, voters))
 	require.NoError(s.T(), err)
 	s.nodes[n.name] = n
 }
+
+func (s *site) initCluster() { require.NoError(s.T(), s.nodes["a"].server.StartNewCluster()) }
 
 func (s *site) waitUntilReady(name string) {
 	ctx, cancel := context.WithTimeout(s.T().Context(), time.Minute)
@@ -109,6 +115,7 @@ func TestNodeWithAnEmptyDiskGetsItsShardsBack(t *testing.T) {
 			s.start(machine, names...)
 			defer func() { require.NoError(t, s.nodes[machine.Local()].server.Close()) }()
 		}
+		s.initCluster()
 		for _, name := range names {
 			s.waitUntilReady(name)
 		}
@@ -148,6 +155,7 @@ func TestMetricsNameEachShardWithoutALeader(t *testing.T) {
 			s.start(w.Join(name), names...)
 			defer s.nodes[name].server.Close()
 		}
+		s.initCluster()
 		s.waitUntilReady("a")
 		routes, err := s.nodes["a"].routesWithMetrics()
 		require.NoError(t, err)

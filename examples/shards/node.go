@@ -23,11 +23,10 @@ const (
 
 // A node runs the shards that the placement gives it, and reaches all others through clients.
 type node struct {
-	name        string
-	server      *server.Server
-	logger      *slog.Logger
-	state       *store
-	firstVoters []string // of the cluster, sorted; empty after the first start
+	name   string
+	server *server.Server
+	logger *slog.Logger
+	state  *store
 
 	layout atomic.Pointer[layout] // nil until placed is closed
 	placed chan struct{}
@@ -36,6 +35,7 @@ type node struct {
 // A layout is what follows from one list of nodes. It does not change.
 type layout struct {
 	nodes   string
+	isNew   bool // the shards may begin; see first_start.go
 	owners  placement
 	clients [shardCount]*raft.Client
 	shards  [shardCount]*shard // nil for those that this node does not run
@@ -48,10 +48,7 @@ type shard struct {
 }
 
 func startNode(config server.Config) (n *node, err error) {
-	n = &node{
-		logger: cmp.Or(config.Logger, slog.Default()), state: newStore(),
-		firstVoters: slices.Sorted(slices.Values(config.Voters)), placed: make(chan struct{}),
-	}
+	n = &node{logger: cmp.Or(config.Logger, slog.Default()), state: newStore(), placed: make(chan struct{})}
 	config.Raft = raft.Config{StateMachine: n.state, CheckCommand: checkCommand}
 	if n.server, err = server.Start(config); err != nil {
 		return nil, err
@@ -83,11 +80,18 @@ func (n *node) updateNodes(ctx context.Context) error {
 	if status.Role != raft.Leader || status.Applied < status.Last {
 		return nil
 	}
-	nodes := status.Membership.Voters
-	if old != "" {
-		nodes = replaceRemoved(strings.Split(old, ","), nodes)
+	var list string
+	switch nodes, isNew := parseNodes(old); {
+	case old == "":
+		list = newMark + strings.Join(status.Membership.Voters, ",")
+	case isNew:
+		if err := n.awaitShards(ctx, nodes); err != nil {
+			return err
+		}
+		list = strings.Join(nodes, ",")
+	default:
+		list = strings.Join(replaceRemoved(nodes, status.Membership.Voters), ",")
 	}
-	list := strings.Join(nodes, ",")
 	if list == old {
 		return nil
 	}
@@ -99,26 +103,30 @@ func (n *node) updateNodes(ctx context.Context) error {
 func (n *node) followNodes(ctx context.Context) error {
 	current := &layout{}
 	for sleep(ctx, period) {
-		nodes := n.state.get(nodesKey)
-		if nodes == current.nodes {
+		nodes := n.readNodes(ctx)
+		if nodes == "" || nodes == current.nodes {
 			continue
 		}
 		next, err := n.nextLayout(current, nodes)
 		if err != nil {
 			return err
 		}
+		current = next
+		if next.isNew {
+			continue // no key may be written yet
+		}
 		if n.layout.Swap(next) == nil {
 			close(n.placed)
 		}
-		current = next
 	}
 	return nil
 }
 
 // nextLayout starts the shards that this node does not run yet.
 func (n *node) nextLayout(current *layout, nodes string) (next *layout, err error) {
-	next = &layout{nodes: nodes, shards: current.shards}
-	if next.owners, err = place(strings.Split(nodes, ",")); err != nil {
+	names, isNew := parseNodes(nodes)
+	next = &layout{nodes: nodes, isNew: isNew, shards: current.shards}
+	if next.owners, err = place(names); err != nil {
 		return nil, err
 	}
 	for i, owners := range next.owners {
@@ -127,25 +135,25 @@ func (n *node) nextLayout(current *layout, nodes string) (next *layout, err erro
 			return nil, err
 		}
 		next.clients[i] = client.Group(groupName(i))
-		if next.shards[i] == nil && slices.Contains(owners, n.name) {
-			if next.shards[i], err = n.startShard(i); err != nil {
-				return nil, err
-			}
+		if next.shards[i] != nil || !slices.Contains(owners, n.name) {
+			continue
+		}
+		var firstVoters []string
+		if isNew {
+			firstVoters = owners
+		}
+		if next.shards[i], err = n.startShard(i, firstVoters); err != nil {
+			return nil, err
 		}
 	}
 	return next, nil
 }
 
-// startShard starts a shard with the voters of the first placement. A later owner is not among them, and waits
-// until the leader adds it. So does a first owner that has lost its disk, because StartGroup finds the data.
-func (n *node) startShard(i int) (*shard, error) {
-	first, err := place(n.firstVoters)
-	if err != nil {
-		return nil, err
-	}
-	s := &shard{store: newStore()}
+// startShard starts this node's copy of a shard. Without data and without firstVoters, it waits for a leader.
+func (n *node) startShard(i int, firstVoters []string) (s *shard, err error) {
+	s = &shard{store: newStore()}
 	s.raft, err = n.server.StartGroup(raft.Config{
-		Group: groupName(i), StateMachine: s.store, CheckCommand: checkCommand, Voters: first[i], JoinIfNotVoter: true,
+		Group: groupName(i), StateMachine: s.store, CheckCommand: checkCommand, Voters: firstVoters,
 	})
 	if err != nil {
 		return nil, err
@@ -196,16 +204,19 @@ func handOver(ctx context.Context, group *raft.Node, to string) error {
 	return nil
 }
 
-// checkPlaced keeps a node unready, on its page and for the probes, until its shards have begun. The library leaves
-// a new group out, but an operator must not stop a node that a shard needs for its first start.
+// checkPlaced keeps a node unready, on its page and for the probes, until all shards have begun, and while one of
+// its shards has lost all copies. The library takes a group without data for a new one, and leaves it out.
 func (n *node) checkPlaced(context.Context) error {
 	l := n.layout.Load()
 	if l == nil {
+		if nodes, isNew := parseNodes(n.state.get(nodesKey)); isNew {
+			return fmt.Errorf("the shards of this new cluster have not all begun, for which all of %q must run", nodes)
+		}
 		return errors.New(`the node has not got the list of the nodes from the group "state" yet`)
 	}
 	for i, s := range l.shards {
 		if s != nil && s.raft.Status().NewGroup {
-			return fmt.Errorf("%s has not had a leader yet", groupName(i))
+			return fmt.Errorf("no running node has data of %s: start its owners with their volumes, or restore it", groupName(i))
 		}
 	}
 	return nil
