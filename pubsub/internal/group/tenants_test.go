@@ -1,9 +1,11 @@
 package group
 
 import (
+	"flag"
 	"math"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 )
@@ -226,4 +228,105 @@ func TestLineBehindAFailingKeyLetsOtherTenantsPass(t *testing.T) {
 		}
 		s.Enter(Message{Offset: m.Offset, Key: 1})
 	}
+}
+
+var fullSize = flag.Bool("group.fullsize", false, "give a tenant its real number of places, which takes some seconds")
+
+// An outage is a group whose consumer postpones each message.
+type outage struct {
+	*State
+	request *Request
+}
+
+// deliver returns the offset of the next delivery, or 0 if there is none.
+func (o outage) deliver(now int64) uint64 {
+	for {
+		o.ShareWindow(math.MaxInt)
+		action, m := o.Decide(now, o.request, func() bool { return false })
+		switch action {
+		case Enter:
+			o.Enter(m)
+		case Grant:
+			o.Grant(now, o.request)
+			return m.Offset
+		default:
+			return 0
+		}
+	}
+}
+
+// postponeAll returns the number of deliveries.
+func (o outage) postponeAll() (count int) {
+	for offset := o.deliver(0); offset != 0; offset = o.deliver(0) {
+		o.request.Reports = []Report{{LeaseID: LeaseID{offset, 1}, Outcome: Postponed, Delay: leaseLength}}
+		o.Report(0, o.request)
+		count++
+	}
+	return count
+}
+
+func (o outage) sort(tenant uint32, count int) {
+	for range count {
+		o.Sort(tenant)
+	}
+}
+
+func (o outage) windowFull() bool {
+	topic := Topic{
+		End: o.Next(), HasRoom: true, Window: math.MaxInt,
+		Time:   func(Message) time.Time { return time.Time{} },
+		Tenant: func(Message) string { return "" },
+	}
+	return Summarize[uint64](o.State, 0, topic).WindowFull
+}
+
+func newOutage() outage {
+	o := outage{New(1, 1), &Request{Consumer: 1, Number: 1, Lease: leaseLength, MaxDeliveries: 2, Fair: true, Tenants: Tenants{Separator: "/"}}}
+	o.Serve(o.request.Tenants)
+	return o
+}
+
+func TestTenantWithAllItsPlacesStopsAlone(t *testing.T) {
+	const large, small = 1, 3
+	o, jobs := newOutage(), maxItems+1
+	if !*fullSize {
+		o.tenants.most = 90
+		jobs = 101
+	}
+	o.sort(large, jobs)
+	require.Equal(t, jobs/10*9, o.postponeAll())
+	require.True(t, o.windowFull())
+
+	o.sort(small, 10)
+	require.Equal(t, 10, o.postponeAll(), "the other tenant goes on")
+	o.Settle(1)
+	require.False(t, o.windowFull())
+	require.Equal(t, 1, o.postponeAll(), "each free place moves the line")
+
+	o.Report(leaseLength, &Request{Consumer: 1, Number: 1, Lease: leaseLength, Fair: true})
+	require.EqualValues(t, 2, o.deliver(leaseLength), "the repeats of a stopped tenant run")
+}
+
+func TestTenantsBelowTheirPlacesAreNotShownAsStopped(t *testing.T) {
+	o := newOutage()
+	o.tenants.most = 90
+	o.sort(1, 90)
+	o.sort(3, 60)
+	require.Equal(t, 150, o.postponeAll())
+	o.sort(3, 1)
+	require.False(t, o.windowFull())
+}
+
+// A tenant also divides its time between its line and its repeats, and then asks the line by itself.
+func TestRepeatsOfAStoppedTenantLetNothingOutOfItsLine(t *testing.T) {
+	o := newOutage()
+	o.tenants.most = 9
+	o.sort(1, 20)
+	require.Equal(t, 9, o.postponeAll())
+	o.Report(leaseLength, &Request{Consumer: 1, Number: 1, Lease: leaseLength, Fair: true})
+	var offsets []uint64
+	for now := range int64(10) {
+		offsets = append(offsets, o.deliver(leaseLength+now))
+	}
+	require.Equal(t, []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 0}, offsets)
 }
