@@ -95,7 +95,7 @@ func postHook(client *http.Client, urls map[string]string) pubsub.Handler {
 func deliverHooks(ctx context.Context, log pubsub.Broker, send pubsub.Handler) error {
 	group := pubsub.Group{
 		Name: "webhooks", Concurrent: 16, Grace: 20 * time.Second,
-		// On JetStream, set Fair in place of these two. v0.18.0 cannot open a Log that has used them.
+		// On JetStream, set Fair in place of these two.
 		TenantSeparator: "/", MaxPerTenant: 8,
 		// After a repair, a key waits for up to Max.
 		Backoff: retry.Exponential{Initial: 100 * time.Millisecond, Max: 10 * time.Minute, Jitter: retry.EqualJitter},

@@ -2,6 +2,7 @@ package pubsub_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"net/http"
 	"sync"
@@ -9,11 +10,14 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/parley-go/parley/pubsub"
 )
 
-// hookReceivers runs the code of Example_webhooks. Only the receiver "faulty" can fail.
+// hookReceivers runs the code of Example_webhooks. Only the host "faulty" can fail.
 type hookReceivers struct {
 	*site
+	urls   map[string]string
 	answer func(*http.Request) (status int, retryAfter string)
 
 	mu       sync.Mutex
@@ -27,7 +31,8 @@ func withHookReceivers(t *testing.T, test func(*testing.T, *hookReceivers)) {
 		s.config = hookLogConfig()
 		s.config.SegmentSize, s.config.MaxDeadLetters = 64<<10, 25
 		s.start()
-		test(t, &hookReceivers{site: s, accepted: map[string][]string{}})
+		urls := map[string]string{"faulty": "http://faulty", "healthy": "http://healthy"}
+		test(t, &hookReceivers{site: s, urls: urls, accepted: map[string][]string{}})
 	})
 }
 
@@ -61,7 +66,7 @@ func (h *hookReceivers) addEvents() {
 func (h *hookReceivers) deliverFor(d time.Duration) {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer time.AfterFunc(d, cancel).Stop()
-	send := postHook(&http.Client{Transport: h}, map[string]string{"faulty": "http://faulty", "healthy": "http://healthy"})
+	send := postHook(&http.Client{Transport: h}, h.urls)
 	require.NoError(h.T(), deliverHooks(ctx, h.log, send))
 }
 
@@ -121,5 +126,33 @@ func TestRecipeWebhooksGoOnBesideAReceiverThatIsGone(t *testing.T) {
 			time.Sleep(7 * time.Hour)
 		}
 		require.Equal(t, 60, must(h.log.Status(t.Context(), "hooks", "webhooks")).ExpiredDeadLetters)
+	})
+}
+
+var manyReceivers = flag.Bool("pubsub.receivers", false, "check how many failing receivers the recipe for webhooks bears")
+
+// docs/queues.md has this number.
+func TestRecipeWebhooksBear9999FailingReceivers(t *testing.T) {
+	if !*manyReceivers {
+		t.Skip("needs the flag -pubsub.receivers")
+	}
+	withHookReceivers(t, func(t *testing.T, h *hookReceivers) {
+		h.answer = func(*http.Request) (int, string) { return http.StatusInternalServerError, "" }
+		failing := make([]pubsub.Record, 9999)
+		for i := range failing {
+			failing[i].Key = fmt.Sprint("faulty-", i)
+			h.urls[failing[i].Key] = "http://faulty"
+		}
+		must(h.log.AppendBatch(t.Context(), "hooks", failing))
+		require.NoError(t, queueHook(t.Context(), h.log, "healthy", "1", nil))
+		h.deliverFor(time.Second)
+		require.Equal(t, 9999, must(h.log.Status(t.Context(), "hooks", "webhooks")).Unsettled())
+		require.Equal(t, []string{"healthy/1"}, h.accepted["healthy"])
+
+		require.NoError(t, queueHook(t.Context(), h.log, "faulty", "2", nil))
+		require.NoError(t, queueHook(t.Context(), h.log, "healthy", "2", nil))
+		h.deliverFor(time.Second / 10)
+		require.Equal(t, []string{"healthy/1"}, h.accepted["healthy"])
+		require.True(t, must(h.log.Status(t.Context(), "hooks", "webhooks")).WindowFull)
 	})
 }

@@ -18,6 +18,8 @@ import (
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/pubsub/jetstream"
 	"github.com/parley-go/parley/retry"
+	"github.com/parley-go/parley/transport"
+	"github.com/parley-go/parley/transport/mem"
 )
 
 func appendWhenAvailable(t *testing.T, broker pubsub.Broker, key string) pubsub.Offset {
@@ -115,6 +117,28 @@ func TestServerRestarts(t *testing.T) {
 	kill := func() { s.kill(); s.start() }
 	reconnect := func() { require.NoError(t, conn.ForceReconnect()) }
 	checkUnderFaults(t, broker, other, restart, reconnect, kill, restart, kill)
+}
+
+func TestAppendOfAHandlerToALogReturnsBeforeMaxRun(t *testing.T) {
+	t.Parallel()
+	node, err := mem.NewNetwork().Join("a")
+	require.NoError(t, err)
+	defer node.Close()
+	target, err := pubsub.Connect(node, "absent")
+	require.NoError(t, err)
+	defer target.Close()
+	broker, _ := connect(t, jetstream.Config{Partitions: 1}, startServer(t, &testServer{}))
+	appendWhenAvailable(t, broker, "k")
+
+	failures := make(chan error, 10)
+	consume(t, broker, pubsub.Group{MaxRun: 5 * time.Second}, func(ctx context.Context, _ pubsub.Message) error {
+		_, err := target.Append(ctx, "out", "", nil, pubsub.ID("1"))
+		failures <- err
+		return nil
+	})
+	err = receive(t, failures)
+	require.ErrorIs(t, err, transport.ErrUnreachable)
+	require.NotErrorIs(t, err, context.DeadlineExceeded)
 }
 
 func TestHandlerLosesItsLeaseWithoutAServer(t *testing.T) {

@@ -19,6 +19,8 @@ import (
 
 	"github.com/parley-go/parley/pubsub"
 	"github.com/parley-go/parley/retry"
+	"github.com/parley-go/parley/transport"
+	"github.com/parley-go/parley/transport/mem"
 )
 
 func TestAMessageHasTheFieldsOfItsRecordInEachDelivery(t *testing.T) {
@@ -184,6 +186,32 @@ func TestAHandlerThatIgnoresMaxRunLosesItsRecord(t *testing.T) {
 		settle()
 		require.Equal(t, []int{1}, p.numbers())
 		require.Len(t, c.readAll(deadTopic), 1)
+	})
+}
+
+func TestAHandlerThatForwardsToALogOutlastsItsOutageWithAShortMaxRun(t *testing.T) {
+	inCluster(t, 1, func(t *testing.T, c *cluster) {
+		node, err := mem.NewNetwork().Join("a")
+		require.NoError(t, err)
+		defer node.Close()
+		target, err := pubsub.Connect(node, "absent")
+		require.NoError(t, err)
+		defer target.Close()
+
+		var attempts atomic.Int32
+		c.produce(numbered(0, 1, 1)...)
+		p := c.start(pubsub.Group{MaxRun: time.Second, MaxDeliveries: 1}, func(ctx context.Context, _ pubsub.Message) error {
+			if attempts.Add(1) > 2 {
+				return nil
+			}
+			_, err := target.Append(ctx, "out", "", nil, pubsub.ID("1"))
+			assert.ErrorIs(t, err, transport.ErrUnreachable)
+			assert.NoError(t, ctx.Err())
+			return pubsub.Postpone(err, time.Second)
+		})
+		settle()
+		require.Equal(t, []int{0}, p.numbers())
+		require.Empty(t, c.readAll(deadTopic))
 	})
 }
 
