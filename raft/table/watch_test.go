@@ -223,7 +223,7 @@ func TestOneValueDoesNotStopTheCluster(t *testing.T) {
 func TestWatchersThatAllStartOverDoNotAllHoldACopy(t *testing.T) {
 	withGroup(t, table.Config{}, func(g *group) {
 		rows, divisor := table.Of[[]byte](g.dbs[0], "t"), sized(64, 1)
-		require.True(g.T(), table.ShrinkRoomForStates(g.dbs[0], divisor))
+		require.True(g.T(), table.ShrinkRoomForEvents(g.dbs[0], divisor))
 		for i := range 40 {
 			g.must(rows.Put(g.ctx, fmt.Sprint(i), make([]byte, 1<<20/divisor)))
 		}
