@@ -29,6 +29,7 @@ func (m *costlyMachine) Apply(commands []raft.Command) error {
 type busyGroup struct {
 	*sim.World
 	election time.Duration
+	adapt    func(*raft.Config) // changes the configuration of each node; may be nil
 	t        *testing.T
 	ctx      context.Context
 	clients  sync.WaitGroup
@@ -42,10 +43,14 @@ func runBusyGroup(t *testing.T, f func(t *testing.T, g *busyGroup)) {
 }
 
 func runBusyGroupWith(t *testing.T, election time.Duration, f func(t *testing.T, g *busyGroup)) {
+	runAdaptedGroup(t, election, nil, f)
+}
+
+func runAdaptedGroup(t *testing.T, election time.Duration, adapt func(*raft.Config), f func(t *testing.T, g *busyGroup)) {
 	sim.Run(t, sim.Config{Faults: sim.Faults{Delay: sim.Constant(3 * time.Millisecond)}}, func(w *sim.World) {
 		ctx, cancel := context.WithTimeout(w.T().Context(), 10*time.Minute)
 		g := &busyGroup{
-			World: w, t: w.T(), ctx: ctx, election: election,
+			World: w, t: w.T(), ctx: ctx, election: election, adapt: adapt,
 			nodes: map[string]*raft.Node{}, machines: map[string]*costlyMachine{}, storages: map[string]raft.Storage{},
 		}
 		defer func() {
@@ -70,7 +75,11 @@ func (g *busyGroup) start(transport *sim.Transport) {
 	name := transport.Local()
 	g.machines[name] = &costlyMachine{}
 	g.machines[name].cost.Store(int64(100 * time.Millisecond))
-	node, err := raft.Start(raft.Config{Transport: transport, Storage: g.storages[name], StateMachine: g.machines[name], Voters: abc, Election: g.election})
+	config := raft.Config{Transport: transport, Storage: g.storages[name], StateMachine: g.machines[name], Voters: abc, Election: g.election}
+	if g.adapt != nil {
+		g.adapt(&config)
+	}
+	node, err := raft.Start(config)
 	require.NoError(g.t, err)
 	g.nodes[name] = node
 }
