@@ -121,3 +121,23 @@ func TestLateLeaderDoesNotBlameAFollowerThatHasAllEntries(t *testing.T) {
 	}
 	require.Regexp(t, "too slow on a; these voters are silent.*: c$", s.StuckReason())
 }
+
+func TestLeaderStaysLateUntilItsEntriesWaitLessThanThreeElectionTimeouts(t *testing.T) {
+	s := startLeaderWithBacklog(t)
+	commit := func(index uint64) {
+		s.receive(Message{Kind: MsgAppendReply, From: "b", Term: s.term, Index: index})
+		s.trickle(s.config.Heartbeat, "b")
+	}
+	var ends []uint64 // of the entries that are 6, 4 and 2 s old at the end
+	for range 3 {
+		_, err := s.Propose(s.now, make([]Entry, 100))
+		require.NoError(t, err)
+		ends = append(ends, s.LastIndex())
+		s.trickle(2*time.Second, "b")
+	}
+	require.True(t, s.isLate())
+	commit(ends[0])
+	require.True(t, s.isLate())
+	commit(ends[1])
+	require.False(t, s.isLate())
+}
