@@ -25,7 +25,7 @@ var oldKV = flag.String("old", "", "absolute `path` of the program kv of an earl
 // TestRollingUpgrade replaces the servers of an earlier release one by one, and then goes back. The round
 // trip is 250 ms, and each server gets small and large writes all the time. It takes about two minutes:
 //
-//	old=$(mktemp -d) && git archive 1a522a3 | tar -x -C $old && go -C $old/examples build -o $old/kv ./kv
+//	old=$(mktemp -d) && git archive 73db2e1 | tar -x -C $old && go -C $old/examples build -o $old/kv ./kv
 //	BENCH_NETWORK=1 go -C bench test ./network -v -run RollingUpgrade -old $old/kv
 func TestRollingUpgrade(t *testing.T) {
 	if *oldKV == "" {

@@ -30,7 +30,7 @@
 //	all others                                           20% and 3
 //
 // The code must compile against the last release and the checkout. Put what differs between them into
-// files with the build tag at_COMMIT, such as at_1a522a3, which is set for the tree of that commit.
+// files with the build tag at_COMMIT, such as at_73db2e1, which is set for the tree of that commit.
 //
 // # Accepted trades
 //
@@ -39,7 +39,7 @@
 //
 //	# Ejecting every backend that refuses connections has a price.
 //	trade: Quick rolling restarts
-//	against: 1a522a3
+//	against: 73db2e1
 //	family: lb/http
 //	measures: peak_load_pct failed
 //	situations: rolling restart.*RoundRobin
