@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"reflect"
 	"testing"
 	"time"
 
@@ -30,20 +29,6 @@ func TestLogProcess(t *testing.T) {
 	switch *logAction {
 	case "":
 		t.Skip("runs only as a process of another test")
-	case "knows-tenants":
-		_, found := reflect.TypeFor[pubsub.Group]().FieldByName("TenantSeparator")
-		fmt.Println(found)
-	case "OpenLog":
-		_, err := pubsub.OpenLog(*logPlace, pubsub.LogConfig{})
-		requireNewer(t, nil, err)
-	case "VerifyLog":
-		damage, err := pubsub.VerifyLog(ctx, *logPlace)
-		requireNewer(t, damage, err)
-	case "RepairLog":
-		damage, err := pubsub.RepairLog(ctx, *logPlace)
-		requireNewer(t, damage, err)
-	case "RestoreLog":
-		requireNewer(t, nil, restoreBeside(t, *logPlace))
 	case "restore":
 		require.NoError(t, restoreBeside(t, *logPlace))
 	case "serve":
@@ -61,12 +46,6 @@ func TestLogProcess(t *testing.T) {
 	default:
 		t.Fatalf("there is no action %q", *logAction)
 	}
-}
-
-func requireNewer(t *testing.T, damage []pubsub.Damage, err error) {
-	require.ErrorIs(t, err, pubsub.ErrNewerFormat)
-	require.NotErrorIs(t, err, pubsub.ErrCorrupt)
-	require.Empty(t, damage)
 }
 
 // restoreBeside restores a backup into the directory "restored" beside it.
@@ -108,6 +87,7 @@ func connectToLog(t *testing.T, address string) *pubsub.Client {
 type broker interface {
 	pubsub.Broker
 	pubsub.Admin
+	AppendBatch(ctx context.Context, topic string, records []pubsub.Record) ([]pubsub.Offset, error)
 }
 
 func status(t *testing.T, b broker) pubsub.Status {

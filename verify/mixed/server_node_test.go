@@ -24,18 +24,28 @@ import (
 	"github.com/parley-go/parley/server"
 )
 
-var (
-	serverName   = flag.String("server-name", "", "let TestServerProcess run the server with this `name` until its input ends")
-	serverDir    = flag.String("server-dir", "", "the `directory` of that server")
-	serverVoters = flag.String("server-voters", "", "the `names` of the first voters, with spaces")
-)
+var serverState = flag.String("server-state", "", "let TestServerProcess run a server with this `state` until its input ends: journal or table")
 
-// TestServerProcess is one server of TestRollingUpgradeOfServers. It prints its address for other nodes,
-// reads the seeds, and prints its address for HTTP.
+// TestServerProcess is one server of TestRollingUpgradeOfServers. The arguments after "--" are the flags
+// of package server. It prints its address for other nodes, reads the seeds, and prints its address for HTTP.
 func TestServerProcess(t *testing.T) {
-	if *serverName == "" {
+	if *serverState == "" {
 		t.Skip("runs only as a process of another test")
 	}
+	config := server.Config{
+		Cluster: "mixed", Plaintext: true,
+		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
+		Raft:   raft.Config{SnapshotEntries: 50, KeepEntries: 10}, // so a restarted server needs a snapshot
+	}
+	flags := flag.NewFlagSet("server", flag.ContinueOnError)
+	config.RegisterFlags(flags)
+	require.NoError(t, flags.Parse(flag.Args()))
+	var state wordList = &journal{}
+	if *serverState == "table" {
+		state = newWordTable()
+	}
+	config.Raft.StateMachine = state.stateMachine()
+
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	fmt.Println(listener.Addr())
@@ -43,13 +53,10 @@ func TestServerProcess(t *testing.T) {
 	_, err = fmt.Scanln(&seeds)
 	require.NoError(t, err)
 
-	state := &journal{}
-	s, err := server.Start(server.Config{
-		Cluster: "mixed", Name: *serverName, Dir: *serverDir, Voters: strings.Fields(*serverVoters),
-		Listener: listener, Advertise: listener.Addr().String(), Seeds: strings.Split(seeds, ","), Plaintext: true,
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
-		Raft:   raft.Config{StateMachine: state, SnapshotEntries: 50, KeepEntries: 10}, // so a restarted server needs a snapshot
-	})
+	config.Listener = listener
+	config.Advertise = listener.Addr().String()
+	config.Seeds = strings.Split(seeds, ",")
+	s, err := server.Start(config)
 	require.NoError(t, err)
 	defer func() { require.NoError(t, s.Close()) }()
 	fmt.Println(s.Serve("127.0.0.1:0", routes(s, state)))
@@ -57,7 +64,14 @@ func TestServerProcess(t *testing.T) {
 	require.NoError(t, err)
 }
 
-func routes(s *server.Server, state *journal) http.Handler {
+// A wordList is the replicated state of a server.
+type wordList interface {
+	stateMachine() raft.StateMachine
+	add(ctx context.Context, s *server.Server, word string) (position string, err error)
+	read(ctx context.Context, s *server.Server) ([]string, error)
+}
+
+func routes(s *server.Server, state wordList) http.Handler {
 	mux := http.NewServeMux()
 	handle := func(path string, f func(ctx context.Context, argument string) (string, error)) {
 		mux.HandleFunc(path, func(w http.ResponseWriter, r *http.Request) {
@@ -69,13 +83,10 @@ func routes(s *server.Server, state *journal) http.Handler {
 			fmt.Fprint(w, answer)
 		})
 	}
-	handle("/append", func(ctx context.Context, word string) (string, error) {
-		position, err := s.Propose(ctx, []byte(word))
-		return string(position), err
-	})
+	handle("/append", func(ctx context.Context, word string) (string, error) { return state.add(ctx, s, word) })
 	handle("/words", func(ctx context.Context, _ string) (string, error) {
-		err := s.Node.Barrier(ctx)
-		return strings.Join(state.all(), " "), err
+		words, err := state.read(ctx, s)
+		return strings.Join(words, " "), err
 	})
 	handle("/token", func(ctx context.Context, name string) (string, error) { return takeToken(ctx, s.Leases, name) })
 	handle("/job", func(ctx context.Context, name string) (string, error) {
@@ -122,6 +133,18 @@ func checkGroup(ctx context.Context, node *raft.Node) error {
 type journal struct {
 	mu    sync.Mutex
 	words []string
+}
+
+func (j *journal) stateMachine() raft.StateMachine { return j }
+
+func (j *journal) add(ctx context.Context, s *server.Server, word string) (string, error) {
+	position, err := s.Propose(ctx, []byte(word))
+	return string(position), err
+}
+
+func (j *journal) read(ctx context.Context, s *server.Server) ([]string, error) {
+	err := s.Node.Barrier(ctx)
+	return j.all(), err
 }
 
 func (j *journal) all() []string {

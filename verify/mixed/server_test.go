@@ -24,22 +24,53 @@ import (
 
 var serverNames = []string{"a", "b", "c"}
 
-// Three servers of the last release are upgraded one at a time and downgraded again, while clients
-// write and take leases. No call to a running server may fail, and each command is applied once.
+// A version is a program and the value of its flag -voters.
+type version struct{ program, voters string }
+
+// Three servers are upgraded one at a time and downgraded again, or the reverse, while clients write and
+// take leases. No call to a running server may fail, and each command is applied once.
 func TestRollingUpgradeOfServers(t *testing.T) {
-	if *released == "" {
-		t.Skip("needs the flag -released-replica")
+	needRelease(t)
+	voters := strings.Join(serverNames, ",")
+	old, oldWithVoters := version{*released, ""}, version{*released, voters}
+	current, currentWithVoters := version{os.Args[0], ""}, version{os.Args[0], voters}
+	for name, test := range map[string]struct {
+		state    string
+		versions []version
+	}{
+		"a state machine":                {"journal", []version{oldWithVoters, current, old}},
+		"a table, with -voters left set": {"table", []version{oldWithVoters, currentWithVoters, old}},
+		"a table of the checkout":        {"table", []version{currentWithVoters, old, currentWithVoters}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			c := &serverCluster{t: t, dir: t.TempDir(), state: test.state, running: map[string]*serverProcess{}}
+			c.found(test.versions[0])
+			c.rollOut(test.versions[1:])
+		})
 	}
-	c := &serverCluster{t: t, dir: t.TempDir(), running: map[string]*serverProcess{}}
-	c.start(*released, serverNames, serverNames...)
+}
+
+// found starts a new cluster. Only the checkout needs the step of an operator.
+func (c *serverCluster) found(v version) {
+	all := c.start(v, serverNames...)
+	if v.program != *released {
+		output, err := c.command(v.program, "-init-cluster", filepath.Join(c.dir, serverNames[0])).CombinedOutput()
+		require.NoError(c.t, err, "%s", output)
+	}
+	c.awaitHealthy(all)
+}
+
+// rollOut replaces one server at a time with each version in turn.
+func (c *serverCluster) rollOut(versions []version) {
+	t := c.t
 	var words []string
 	var lastToken uint64
-	for round, program := range []string{os.Args[0], *released} {
+	for round, v := range versions {
 		for _, name := range serverNames {
 			stopLoad := c.startLoad(&words, &lastToken)
 			c.stop(name)
 			c.awaitCalls(150)
-			c.start(program, nil, name)
+			c.awaitHealthy(c.start(v, name))
 			c.awaitCalls(150)
 			require.NoError(t, stopLoad())
 
@@ -62,8 +93,9 @@ type serverProcess struct {
 }
 
 type serverCluster struct {
-	t   *testing.T
-	dir string
+	t     *testing.T
+	dir   string
+	state string // the value of -server-state
 
 	mu      sync.RWMutex              // each call of a client holds it for reading
 	running map[string]*serverProcess // guarded by mu; only the goroutine of the test changes it
@@ -72,11 +104,11 @@ type serverCluster struct {
 	loadFailed context.Context // ends with the first error of the load
 }
 
-// start starts servers at new addresses, and waits until each server finds both groups healthy.
-func (c *serverCluster) start(program string, voters []string, names ...string) {
+// start starts servers at new addresses, and returns them together with the running ones.
+func (c *serverCluster) start(v version, names ...string) map[string]*serverProcess {
 	all := maps.Clone(c.running)
 	for _, name := range names {
-		all[name] = c.startProcess(program, name, voters)
+		all[name] = c.startProcess(v, name)
 	}
 	var seeds []string
 	for _, p := range all {
@@ -90,6 +122,11 @@ func (c *serverCluster) start(program string, voters []string, names ...string) 
 		_, err := fmt.Fscanln(all[name].output, &all[name].httpAddress)
 		require.NoError(c.t, err)
 	}
+	return all
+}
+
+// awaitHealthy gives the servers to the clients, once each of them finds both groups healthy.
+func (c *serverCluster) awaitHealthy(all map[string]*serverProcess) {
 	for name, p := range all {
 		require.EventuallyWithT(c.t, func(t *assert.CollectT) {
 			for _, path := range []string{"/readyz", "/check"} {
@@ -103,9 +140,14 @@ func (c *serverCluster) start(program string, voters []string, names ...string) 
 	c.running = all
 }
 
-func (c *serverCluster) startProcess(program, name string, voters []string) *serverProcess {
-	p := &serverProcess{command: exec.CommandContext(c.t.Context(), program, "-test.run", "^TestServerProcess$",
-		"-server-name", name, "-server-dir", filepath.Join(c.dir, name), "-server-voters", strings.Join(voters, " "))}
+// command returns a process of TestServerProcess, with flags of package server.
+func (c *serverCluster) command(program string, flags ...string) *exec.Cmd {
+	args := []string{"-test.run", "^TestServerProcess$", "-server-state", c.state, "--"}
+	return exec.CommandContext(c.t.Context(), program, append(args, flags...)...)
+}
+
+func (c *serverCluster) startProcess(v version, name string) *serverProcess {
+	p := &serverProcess{command: c.command(v.program, "-name", name, "-dir", filepath.Join(c.dir, name), "-voters", v.voters)}
 	p.command.Stderr = c.t.Output()
 	var err error
 	p.input, err = p.command.StdinPipe()
