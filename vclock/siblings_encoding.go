@@ -1,7 +1,6 @@
 package vclock
 
 import (
-	"encoding"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
@@ -125,8 +124,8 @@ type siblingJSON[T any] struct {
 // MarshalJSON returns the context and the values with their dots, such as
 // {"clock":{"a":2},"values":[{"dot":"a=2","value":"x"}]}. The values follow the rules of
 // encoding/json. It returns an error if a value is a string that is not valid UTF-8,
-// or a struct that has only unexported fields. It also returns one if a struct inherits MarshalJSON or
-// MarshalText from a type such as time.Time, and that method would leave out an exported field that is set.
+// or a struct that has only unexported fields. It also returns one if a struct inherits its encoder
+// from a type such as time.Time, and that method would leave out an exported field that is set.
 // The search for such a struct ends when it is 100 fields, elements and pointers deep.
 //
 // A program that lacks a field of T drops it from JSON without an error, and the replicas then keep
@@ -156,11 +155,7 @@ func (s Siblings[T]) MarshalJSON() ([]byte, error) {
 // losesDataInJSON recognizes values that encoding/json changes without an error.
 func losesDataInJSON(value any) bool {
 	v := reflect.Indirect(reflect.ValueOf(value))
-	if !v.IsValid() || v.IsZero() {
-		return false
-	}
-	switch reflect.New(v.Type()).Interface().(type) {
-	case json.Marshaler, encoding.TextMarshaler:
+	if !v.IsValid() || v.IsZero() || binaryvalue.HasJSONEncoder(v.Type()) {
 		return false
 	}
 	return v.Kind() == reflect.String && !utf8.ValidString(v.String()) ||

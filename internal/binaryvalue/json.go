@@ -4,11 +4,12 @@ import (
 	"errors"
 	"fmt"
 	"reflect"
+	"slices"
 	"sync"
 )
 
 // CheckJSON returns an error if encoding/json leaves out a field that is set, because its struct
-// inherits MarshalJSON or MarshalText. Call it after json.Marshal, which refuses a value that contains itself.
+// inherits an encoder such as MarshalJSON. Call it after json.Marshal, which refuses a value that contains itself.
 // The value must have had an address there, as in a slice.
 //
 // The whole search ends at the first part that is too deep. That can be a cycle through a field
@@ -30,17 +31,11 @@ func checkJSON(r reflect.Value, depth int) error {
 	if r.Kind() == reflect.Pointer || r.Kind() == reflect.Interface {
 		return checkJSON(r.Elem(), depth+1)
 	}
-	receiver := r.Type()
-	if r.CanAddr() { // encoding/json ignores methods with a pointer receiver for other values, as in a map
-		receiver = reflect.PointerTo(receiver)
-	}
-	for _, encoder := range []method{marshalJSON, marshalText} { // in the order of encoding/json
-		if _, ok := encoder(receiver); ok {
-			if !mayInherit(r.Type(), encoder) {
-				return nil
-			}
-			return checkFieldsInJSON(r, encoder, depth)
+	if encoder := encoderOf(r.Type(), r.CanAddr()); encoder != nil {
+		if !mayInherit(r.Type(), encoder.lookUp) {
+			return nil
 		}
+		return checkFieldsInJSON(r, encoder, depth)
 	}
 	if r.Kind() == reflect.Struct {
 		return checkFieldsInJSON(r, nil, depth)
@@ -54,14 +49,14 @@ func checkJSON(r reflect.Value, depth int) error {
 }
 
 // checkFieldsInJSON checks the fields of a struct. inherited is its encoder, or nil if it has none.
-func checkFieldsInJSON(r reflect.Value, inherited method, depth int) error {
+func checkFieldsInJSON(r reflect.Value, inherited *jsonMethod, depth int) error {
 	for i := range r.NumField() {
 		f := r.Type().Field(i)
 		if !isInJSON(f) || r.Field(i).IsZero() {
 			continue
 		}
-		if inherited != nil && (!f.Anonymous || !inherited.isIn(f.Type)) {
-			return fmt.Errorf("%s inherits a method that would save it without the field %s; declare MarshalJSON with a value receiver, and UnmarshalJSON", r.Type(), f.Name)
+		if inherited != nil && (!f.Anonymous || !inherited.lookUp.isIn(f.Type)) {
+			return fmt.Errorf("%s inherits %s, which would save it without the field %s; declare %s", r.Type(), inherited.name(), f.Name, inherited.overriddenBy)
 		}
 		if err := checkJSON(r.Field(i), depth+1); err != nil {
 			return err
@@ -77,22 +72,9 @@ func isInJSON(f reflect.StructField) bool {
 // DeclaresJSON reports whether a type has an encoder for encoding/json and the matching decoder, and inherits
 // neither. The encoder must be a method of the value, unless that is addressable.
 func DeclaresJSON(t reflect.Type, addressable bool) bool {
-	receiver := t
-	if addressable {
-		receiver = reflect.PointerTo(t)
-	}
-	if _, ok := marshalJSON(receiver); ok {
-		return !mayInherit(t, marshalJSON) && declaresDecoder(t)
-	}
-	_, ok := marshalText(receiver)
-	return ok && !mayInherit(t, marshalText) && declaresDecoder(t)
-}
-
-func declaresDecoder(t reflect.Type) bool {
-	if unmarshalJSON.isIn(t) { // in the order of encoding/json
-		return !mayInherit(t, unmarshalJSON)
-	}
-	return unmarshalText.isIn(t) && !mayInherit(t, unmarshalText)
+	encoder := encoderOf(t, addressable)
+	decoder := decoderOf(t)
+	return encoder != nil && decoder != nil && !mayInherit(t, encoder.lookUp) && !mayInherit(t, decoder.lookUp)
 }
 
 // mayInherit reports whether a type can have a method from an embedded field.
@@ -138,5 +120,5 @@ func reachesInheritance(t reflect.Type, seen map[reflect.Type]bool) bool {
 			}
 		}
 	}
-	return mayInherit(t, marshalJSON) || mayInherit(t, marshalText)
+	return slices.ContainsFunc(jsonEncoders, func(m *jsonMethod) bool { return mayInherit(t, m.lookUp) })
 }

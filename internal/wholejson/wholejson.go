@@ -13,7 +13,6 @@ package wholejson
 
 import (
 	"bytes"
-	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -140,19 +139,13 @@ func changedUnless(same bool) error {
 	return errChanged
 }
 
-// checkText returns an error if v has a method MarshalText whose result JSON would change.
+// checkText returns an error if v has a method for text whose result JSON would change.
 func checkText(v reflect.Value) error {
 	if !v.CanInterface() || v.IsZero() { // JSON may have left a zero value out, without a call of its method
 		return nil
 	}
-	t := v.Type()
-	if v.CanAddr() {
-		v = v.Addr()
-	}
-	if m, ok := reflect.TypeAssert[encoding.TextMarshaler](v); ok {
-		if text, err := m.MarshalText(); err == nil && !utf8.Valid(text) {
-			return fmt.Errorf("MarshalText of %v returns invalid UTF-8, which JSON would replace: let it encode such bytes, as with base64", t)
-		}
+	if text, method := binaryvalue.JSONText(v); !utf8.Valid(text) {
+		return fmt.Errorf("%s of %v returns invalid UTF-8, which JSON would replace: let it encode such bytes, as with base64", method, v.Type())
 	}
 	return nil
 }
