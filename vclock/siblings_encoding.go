@@ -134,8 +134,8 @@ type siblingJSON[T any] struct {
 func (s Siblings[T]) MarshalJSON() ([]byte, error) {
 	encoded := siblingsJSON[T]{Clock: s.clock, Values: make([]siblingJSON[T], len(s.values))}
 	for i, v := range s.values {
-		if losesDataInJSON(v.value) {
-			return nil, fmt.Errorf("vclock: JSON would change the %T of write %v", v.value, v.dot)
+		if err := checkKindForJSON(v.value); err != nil {
+			return nil, fmt.Errorf("vclock: JSON would change the %T of write %v: %w", v.value, v.dot, err)
 		}
 		encoded.Values[i] = siblingJSON[T]{Dot: v.dot, Value: v.value}
 	}
@@ -152,14 +152,19 @@ func (s Siblings[T]) MarshalJSON() ([]byte, error) {
 	return data, nil
 }
 
-// losesDataInJSON recognizes values that encoding/json changes without an error.
-func losesDataInJSON(value any) bool {
+// checkKindForJSON recognizes strings and structs that encoding/json changes without an error.
+func checkKindForJSON(value any) error {
 	v := reflect.Indirect(reflect.ValueOf(value))
 	if !v.IsValid() || v.IsZero() || binaryvalue.HasJSONEncoder(v.Type()) {
-		return false
+		return nil
 	}
-	return v.Kind() == reflect.String && !utf8.ValidString(v.String()) ||
-		v.Kind() == reflect.Struct && !slices.ContainsFunc(reflect.VisibleFields(v.Type()), reflect.StructField.IsExported)
+	if v.Kind() == reflect.String && !utf8.ValidString(v.String()) {
+		return errors.New("it is not valid UTF-8; use []byte, or strings.ToValidUTF8")
+	}
+	if v.Kind() == reflect.Struct && !slices.ContainsFunc(reflect.VisibleFields(v.Type()), reflect.StructField.IsExported) {
+		return errors.New("it has only unexported fields; export them; " + binaryvalue.ForOtherTypes)
+	}
+	return nil
 }
 
 // UnmarshalJSON replaces s by what MarshalJSON encoded. The values may be in any

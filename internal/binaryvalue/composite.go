@@ -83,7 +83,8 @@ func encodeFields(r reflect.Value, depth int) (parts [][]byte, err error) {
 	for i := range r.NumField() {
 		field := r.Type().Field(i)
 		if field.Name != "_" && !isAccessible(field) {
-			return nil, fmt.Errorf("%w: field %s of %s is not exported; export it, or add MarshalBinary and UnmarshalBinary", ErrUnsupported, field.Name, r.Type())
+			return nil, fmt.Errorf("%w: field %s of %s is not exported; export it, or add MarshalBinary and UnmarshalBinary; %s",
+				ErrUnsupported, field.Name, r.Type(), ForOtherTypes)
 		}
 		if field.Name == "_" || r.Field(i).IsZero() {
 			continue

@@ -56,7 +56,8 @@ func checkFieldsInJSON(r reflect.Value, inherited *jsonMethod, depth int) error 
 			continue
 		}
 		if inherited != nil && (!f.Anonymous || !inherited.lookUp.isIn(f.Type)) {
-			return fmt.Errorf("%s inherits %s, which would save it without the field %s; declare %s", r.Type(), inherited.name(), f.Name, inherited.overriddenBy)
+			return fmt.Errorf("%s inherits %s, which would save it without the field %s; declare %s; %s",
+				r.Type(), inherited.name(), f.Name, inherited.overriddenBy, ForOtherTypes)
 		}
 		if err := checkJSON(r.Field(i), depth+1); err != nil {
 			return err

@@ -27,8 +27,11 @@ import (
 	"github.com/parley-go/parley/internal/binaryvalue"
 )
 
+// changeTheType is the advice for a value whose exact fault is unknown.
+const changeTheType = "give the type fields that JSON can read again, or both MarshalJSON and UnmarshalJSON; " + binaryvalue.ForOtherTypes
+
 var (
-	errChanged     = errors.New("JSON would drop or change it")
+	errChanged     = errors.New("JSON would drop or change it: " + changeTheType)
 	errInvalidUTF8 = errors.New("a string is not valid UTF-8, so JSON would change it: use []byte, or strings.ToValidUTF8")
 	errZone        = errors.New("the offset of a time's zone has seconds, which JSON drops, so the instant would move: store the result of its method UTC")
 	errRawMessage  = errors.New("a method of the type around a json.RawMessage would change its text: encode with SetEscapeHTML(false) there, or use []byte")
@@ -91,7 +94,7 @@ func hasReplacement(data []byte) bool {
 func decodeAndCompare(v reflect.Value, data []byte) error {
 	back := reflect.New(v.Type())
 	if err := json.Unmarshal(data, back.Interface()); err != nil {
-		return fmt.Errorf("the value could not be read again: %w", err)
+		return fmt.Errorf("the value could not be read again: %w: %s", err, changeTheType)
 	}
 	return compare(v, back.Elem())
 }
@@ -145,7 +148,8 @@ func checkText(v reflect.Value) error {
 		return nil
 	}
 	if text, method := binaryvalue.JSONText(v); !utf8.Valid(text) {
-		return fmt.Errorf("%s of %v returns invalid UTF-8, which JSON would replace: let it encode such bytes, as with base64", method, v.Type())
+		return fmt.Errorf("%s of %v returns invalid UTF-8, which JSON would replace: let it encode such bytes, as with base64; %s",
+			method, v.Type(), binaryvalue.ForOtherTypes)
 	}
 	return nil
 }
@@ -276,7 +280,7 @@ func compareStruct(v, back reflect.Value) error {
 				return fmt.Errorf("field %s: %w", f.Name, err)
 			}
 		case !v.Field(i).IsZero():
-			return fmt.Errorf("JSON would drop the field %s of %v: export it, or give it the tag `json:\"-\"`", f.Name, v.Type())
+			return fmt.Errorf("JSON would drop the field %s of %v: export it, or give it the tag `json:\"-\"`; %s", f.Name, v.Type(), binaryvalue.ForOtherTypes)
 		}
 	}
 	return nil
