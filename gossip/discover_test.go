@@ -9,6 +9,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/gossip"
+	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/transport/sim"
 )
 
@@ -86,5 +88,46 @@ func TestDroppedSeedWithoutLookupsIsFoundInTheNextRound(t *testing.T) {
 		d.config.Discover = func(context.Context) ([]string, error) { return nil, errors.New("no such host") }
 		d.start("a")
 		d.await(65*time.Second, "the restart", d.running(), true)
+	})
+}
+
+// A resolver waits 5 s for each silent name server, and does so for each name of its search list.
+func TestSlowLookupFindsTheCluster(t *testing.T) {
+	for name, c := range map[string]struct{ interval, lookup time.Duration }{
+		"one silent query, with a short Interval": {200 * time.Millisecond, 5100 * time.Millisecond},
+		"four silent queries":                     {gossip.DefaultInterval, 20100 * time.Millisecond},
+	} {
+		t.Run(name, func(t *testing.T) {
+			deploy(t, sim.Config{Seed: 1}, func(_ *testing.T, d *deployment) {
+				d.discover()
+				d.config.Interval = c.interval
+				lookUp := d.config.Discover
+				d.config.Discover = func(ctx context.Context) ([]string, error) {
+					if err := wait.Sleep(ctx, c.lookup); err != nil {
+						return nil, err
+					}
+					return lookUp(ctx)
+				}
+				d.start("a", "b")
+				d.await(c.lookup+5*time.Second, "the start", d.running(), true)
+			})
+		})
+	}
+}
+
+func TestLookupThatHangsIsRepeated(t *testing.T) {
+	deploy(t, sim.Config{Seed: 1}, func(_ *testing.T, d *deployment) {
+		d.discover()
+		began := time.Now()
+		lookUp := d.config.Discover
+		d.config.Discover = func(ctx context.Context) ([]string, error) {
+			if time.Since(began) < time.Second {
+				<-ctx.Done()
+				return nil, ctx.Err()
+			}
+			return lookUp(ctx)
+		}
+		d.start("a", "b")
+		d.await(40*time.Second, "the start", d.running(), true)
 	})
 }
