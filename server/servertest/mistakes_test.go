@@ -53,6 +53,9 @@ func TestMistakesAreFound(t *testing.T) {
 		{"a write only to this node", "invariant 1", false, func(node *servertest.Node, keys *keySet) {
 			node.Write = func(_ context.Context, key string) error { return keys.Apply([]raft.Command{{Data: []byte(key)}}) }
 		}},
+		{"a new cluster at each start", "must not call Server.StartNewCluster", true, func(node *servertest.Node, _ *keySet) {
+			_ = node.Server.StartNewCluster() // fails after a restart
+		}},
 		{"states that differ", "last writer n", true, func(node *servertest.Node, keys *keySet) {
 			write := node.Write
 			node.Write = func(ctx context.Context, key string) error {

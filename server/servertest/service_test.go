@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"io"
 	"maps"
+	"slices"
 	"sync"
 	"testing"
 
@@ -61,7 +62,7 @@ func (s *keySet) has(key string) bool {
 // does that adopts Raft.
 func startNode(config server.Config) (servertest.Node, error) {
 	keys := newKeySet()
-	if len(config.Voters) == 1 {
+	if slices.Equal(config.Voters, []string{config.Name}) {
 		keys.counts["old"] = 1
 	}
 	return startKeySet(config, keys)
