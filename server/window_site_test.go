@@ -94,6 +94,7 @@ func simulateWindow(t *testing.T, seed uint64, maxInFlight int, f func(t *testin
 		for _, name := range s.voters {
 			s.start(name)
 		}
+		s.startNewCluster("a")
 		s.requireReady(s.voters...)
 		require.NoError(t, s.servers["a"].Node.TransferLeadership(s.within(time.Minute), "a"))
 		for _, name := range s.voters {

@@ -106,3 +106,29 @@ func TestOnlyVoterStartsItsOwnGroup(t *testing.T) {
 		})
 	}
 }
+
+func TestNodeWithAnObstacleToItsFirstCampaignStillVotes(t *testing.T) {
+	backup := State{Snapshot: SnapshotInfo{Index: restoredIndex + 20, Term: 3, Membership: Membership{Voters: abc}}}
+	for name, state := range map[string]State{"empty": {}, "backup": backup} {
+		t.Run(name, func(t *testing.T) {
+			obstacles := map[bool]string{false: "empty", true: "backup"}
+			config := testConfig
+			config.Voters = abc
+			config.FirstCampaignObstacle = func(hasBackup bool) string { return obstacles[hasBackup] }
+			candidate := startTestNode(t, config, state)
+			candidate.passElectionTimeout()
+			require.Empty(t, candidate.sent)
+			require.Equal(t, name, candidate.NoLeaderReason())
+
+			clear(obstacles)
+			candidate.passElectionTimeout()
+			require.Empty(t, candidate.NoLeaderReason())
+			require.Len(t, candidate.sent, 2)
+			for _, request := range candidate.sent {
+				config.ID = request.To
+				config.FirstCampaignObstacle = func(bool) string { return "no permission" }
+				require.False(t, startTestNode(t, config, state).reply(request).Reject)
+			}
+		})
+	}
+}
