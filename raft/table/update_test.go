@@ -179,3 +179,45 @@ func TestUpdatesThatWaitShareOneEntry(t *testing.T) {
 		g.want(g.nodes[0].Status().Last-before, 2)
 	})
 }
+
+// A quarter of the calls write a value that is refused, and another quarter fail by themselves.
+func TestRefusedUpdateCostsItsBatchNothing(t *testing.T) {
+	type hits struct {
+		Count int
+		Agent string
+	}
+	errOwn := errors.New("the function refuses")
+	withGroup(t, table.Config{}, func(g *group) {
+		pages := table.Of[hits](g.dbs[1], "hits")
+		g.must(pages.Put(g.ctx, "home", hits{}))
+		before := g.nodes[0].Status().Last
+		var callers sync.WaitGroup
+		for i := range 100 {
+			callers.Go(func() {
+				_, err := pages.Update(g.ctx, "home", func(h *hits, _ bool) error {
+					h.Count++
+					switch i % 4 {
+					case 0:
+						h.Agent = "caf\xe9"
+					case 1:
+						return errOwn
+					}
+					return nil
+				})
+				switch i % 4 {
+				case 0:
+					g.wantError(err, `table "hits"`)
+				case 1:
+					g.want(err, errOwn)
+				default:
+					g.want(err, nil)
+				}
+			})
+		}
+		callers.Wait()
+		row, err := pages.Get(g.ctx, "home")
+		g.must(err)
+		g.want(row.Value, hits{Count: 50})
+		require.LessOrEqual(g.T(), g.nodes[0].Status().Last-before, uint64(2), "entries")
+	})
+}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -176,6 +177,11 @@ func TestWatchersOnFollowersAreNotLate(t *testing.T) {
 
 // The loop is that of the comment of Watch.
 func TestOneValueDoesNotStopTheCluster(t *testing.T) {
+	t.Run("the loop goes on", func(t *testing.T) { watchAValueOfANewerProgram(t, true) })
+	t.Run("the task returns the error", func(t *testing.T) { watchAValueOfANewerProgram(t, false) })
+}
+
+func watchAValueOfANewerProgram(t *testing.T, goesOn bool) {
 	type v1 struct{ Percent int }
 	type v2 struct{ Percent float64 }
 	var mu sync.Mutex
@@ -183,7 +189,7 @@ func TestOneValueDoesNotStopTheCluster(t *testing.T) {
 	old := func(n *node) {
 		n.s.Go(func(ctx context.Context) error {
 			for e, err := range table.Of[v1](n.db, "flags").Watch(ctx, "", "") {
-				if errors.Is(err, table.ErrStale) {
+				if goesOn && errors.Is(err, table.ErrStale) {
 					continue
 				} else if err != nil {
 					return err
@@ -308,5 +314,114 @@ func TestCursorBeforeAnUndecodableChangeWorksOnceTheRowIsCorrected(t *testing.T)
 		}
 		c.put("a", "k", 1)
 		require.Equal(c.t, map[string]int{"k": 1}, c.first("b", "", cursor).State)
+	})
+}
+
+func TestStateHasTheRevisionOfEachRow(t *testing.T) {
+	withCluster(t, table.Config{}, func(c *cluster) {
+		want := map[string]string{}
+		for i, key := range []string{"pear", "plum"} {
+			c.put("a", key, i)
+			row, err := c.ints("a").Get(c.ctx, key)
+			require.NoError(c.t, err)
+			want[key] = row.Revision
+		}
+		e := c.first("b", "", "")
+		require.Equal(c.t, map[string]int{"pear": 0, "plum": 1}, e.State)
+		require.Equal(c.t, want, e.Revisions)
+	})
+}
+
+// An agent removes whatever the State lacks.
+func TestStateNeverLacksARowThatCannotBeDecoded(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		g.must(g.ints(0).Put(g.ctx, "old", 1))
+		g.must(table.Of[string](g.dbs[0], "ints").Put(g.ctx, "new", "text"))
+		e, err := firstEvent(g.ints(1).Watch(g.ctx, "", ""))
+		require.ErrorIs(g.T(), err, table.ErrStale)
+		require.Nil(g.T(), e.State)
+	})
+}
+
+func firstEvent[V any](watch iter.Seq2[table.Event[V], error]) (table.Event[V], error) {
+	for e, err := range watch {
+		return e, err
+	}
+	return table.Event[V]{}, errors.New("the watch has ended without an event")
+}
+
+// Ten slow clients want 1 MiB each, and there is room for three. The program's own watcher is current.
+func TestLargeEventsWaitOnlyForTheirOwnKind(t *testing.T) {
+	for name, test := range map[string]struct {
+		clientsResume bool
+		change        int // bytes, for the own watcher
+		waits         bool
+	}{
+		"States, and a small change":  {false, 1, false},
+		"States, and a large change":  {false, 1 << 20, false},
+		"Changes, and a small change": {true, 1, false},
+		"Changes, and a large change": {true, 1 << 20, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withGroup(t, table.Config{}, func(g *group) {
+				require.True(g.T(), table.ShrinkRoomForEvents(g.dbs[0], 64))
+				files := table.Of[[]byte](g.dbs[0], "files")
+				rowWrittenAfter := func(key string, size int) (cursor string) {
+					e, err := firstEvent(files.Watch(g.ctx, key, ""))
+					g.must(err)
+					g.must(files.Put(g.ctx, key, make([]byte, size)))
+					return e.Cursor
+				}
+				own, cursor := rowWrittenAfter("own", test.change), rowWrittenAfter("shared", 1<<20)
+				if !test.clientsResume {
+					cursor = ""
+				}
+				var served atomic.Int64
+				var clients sync.WaitGroup
+				for range 10 {
+					clients.Go(func() {
+						for e, err := range files.Watch(g.ctx, "shared", cursor) {
+							g.want(err, nil)
+							g.want(len(e.State)+len(e.Changes), 1)
+							served.Add(1)
+							time.Sleep(time.Second)
+							break
+						}
+					})
+				}
+				time.Sleep(100 * time.Millisecond)
+				g.want(served.Load(), 3)
+
+				began := time.Now()
+				e, err := firstEvent(files.Watch(g.ctx, "own", own))
+				g.want(err, nil)
+				g.want(len(e.Changes), 1)
+				g.want(time.Since(began) > 100*time.Millisecond, test.waits)
+				clients.Wait()
+				g.want(served.Load(), 10)
+			})
+		})
+	}
+}
+
+func TestWatcherWithoutRoomIsToldAndMissesNothing(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		require.True(g.T(), table.ShrinkRoomForEvents(g.dbs[0], 256))
+		files := table.Of[[]byte](g.dbs[0], "files")
+		holder, stopHolder := iter.Pull2(files.Watch(g.ctx, "", ""))
+		defer stopHolder()
+		waiter, stopWaiter := iter.Pull2(files.Watch(g.ctx, "", ""))
+		defer stopWaiter()
+		_, _, _ = holder()
+		_, _, _ = waiter()
+		g.must(files.Put(g.ctx, "k", make([]byte, 600<<10)))
+		_, _, _ = holder()
+
+		_, err, _ := waiter()
+		require.ErrorIs(g.T(), err, table.ErrStale)
+		stopHolder()
+		e, err, _ := waiter()
+		g.must(err)
+		require.Len(g.T(), e.Changes, 1)
 	})
 }
