@@ -52,8 +52,9 @@ func TestTableShowsRowsAsText(t *testing.T) {
 	_, handler := startStock(t)
 	s := serve(t, handler)
 	s.onTerminal = true
-	s.run(exitOK, `(?s)Tables db: 439 B of .* used.*stock +3`, "table")
-	require.NotContains(t, s.run(exitOK, `(?s)Tables db.*stock +3`, "status"), "pear")
+	s.run(exitOK, `(?s)Tables db: 439 B of .* used.*stock +3 +439 B`, "table")
+	s.run(exitOK, `"name":"stock","rows":3,"bytes":439`, "table", "list", "-json")
+	require.NotContains(t, s.run(exitOK, `(?s)Tables db.*stock +3 +439 B`, "status"), "pear")
 	require.NotContains(t, s.run(exitOK, `(?s)3 rows.*pear +11 B +\{"count":2\}.*\\x1b\[2J\\xff`, "table", "list", "stock"), "\x1b")
 	require.NotContains(t, s.run(exitOK, `(?s)1 row\. There are more.*pear`, "table", "list", "stock", "p", "-limit", "1"), "plum")
 	s.run(exitOK, `0 rows`, "table", "list", "stock", "none")

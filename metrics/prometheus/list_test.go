@@ -21,7 +21,6 @@ import (
 	"github.com/parley-go/parley/pbft"
 	"github.com/parley-go/parley/quorum"
 	"github.com/parley-go/parley/raft/lease"
-	"github.com/parley-go/parley/raft/table"
 )
 
 const listHeader = `# Metrics
@@ -91,7 +90,7 @@ func metricsInSource(t *testing.T) (names []string) {
 func TestListHasAllMetrics(t *testing.T) {
 	c := filledCollector(t)
 	require.NoError(t, errors.Join(
-		c.Add("more", stats[cache.Stats]{}, stats[lease.Stats]{}, stats[table.Stats]{}, status[pbft.Status, pbft.Stats]{}, caughtUp{}),
+		c.Add("more", stats[cache.Stats]{}, stats[lease.Stats]{}, manyTables{}, status[pbft.Status, pbft.Stats]{}, caughtUp{}),
 		c.Add("disks", struct {
 			status[quorum.Status, quorum.Stats]
 			withDisk
