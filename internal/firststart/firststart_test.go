@@ -11,12 +11,15 @@ import (
 
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
+	"go.uber.org/goleak"
 
 	"github.com/parley-go/parley/internal/disk"
 	"github.com/parley-go/parley/internal/firststart"
 	"github.com/parley-go/parley/internal/testkit/faultdisk"
 	"github.com/parley-go/parley/internal/wait"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const dir = "/data"
 
