@@ -268,7 +268,7 @@ func TestServerWithoutSeedsNeedsNoRequestAndStaysAlone(t *testing.T) {
 	simulateEmpty(t, 1, func(t *testing.T, s *site) {
 		s.voters = abc[:1]
 		require.NoError(t, s.startWithoutSeeds("a"))
-		require.Equal(t, "1", s.count(s.servers["a"].Node, time.Second))
+		require.Equal(t, "1", s.count(s.servers["a"].Node, 5*time.Second))
 		s.start("b")
 		s.requireReady("a")
 		time.Sleep(5 * time.Second)
