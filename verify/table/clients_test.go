@@ -1,0 +1,73 @@
+package table_test
+
+import (
+	"context"
+	"errors"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/anishathalye/porcupine"
+
+	"github.com/parley-go/parley/raft"
+	"github.com/parley-go/parley/raft/table"
+)
+
+// A history has the calls that have taken effect, or may have.
+type history struct {
+	clock atomic.Int64
+
+	mu         sync.Mutex
+	operations []porcupine.Operation
+	finished   [clientCount]int // as in state
+	uncertain  int
+}
+
+// perform makes a call, and after a write also a read through Local on the same node.
+func (h *history) perform(c call, db *table.DB) {
+	ctx, cancel := context.WithTimeout(context.Background(), 8*time.Second)
+	defer cancel()
+	began := h.clock.Add(1)
+	o, err := c.run(ctx, db)
+	o.uncertain = errors.Is(err, raft.ErrUncertain)
+	if c.kind == "rewrite" {
+		h.addRewrite(c, began, o, err)
+	} else if err == nil || o.uncertain {
+		h.add(c, began, o)
+	}
+	if err != nil || !c.writes() || ctx.Err() != nil {
+		return
+	}
+
+	// It may see any moment after the write has taken effect, which can be before that has returned.
+	local := call{kind: "local", client: c.client}
+	if o, err := local.run(ctx, db); err == nil {
+		h.add(local, began, o)
+	}
+}
+
+// addRewrite adds a call for each key, because a Rewrite is a series of transactions. After any error, each row
+// that its function has got may be done.
+func (h *history) addRewrite(c call, began int64, o outcome, err error) {
+	for key, given := range o.read {
+		c.key = key
+		if err == nil || given != 0 {
+			h.add(c, began, outcome{uncertain: err != nil})
+		}
+	}
+}
+
+func (h *history) add(c call, began int64, o outcome) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	c.follows = h.finished[c.client]
+	op := porcupine.Operation{ClientId: c.client, Input: c, Call: began, Output: o, Return: h.clock.Add(1)}
+	if o.uncertain {
+		op.Return = math.MaxInt64
+		h.uncertain++
+	} else {
+		h.finished[c.client]++
+	}
+	h.operations = append(h.operations, op)
+}
