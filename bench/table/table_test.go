@@ -287,6 +287,21 @@ func BenchmarkUpdate(b *testing.B) {
 	})
 }
 
+// BenchmarkMix lets each caller make nine reads for each update of a key of its own.
+func BenchmarkMix(b *testing.B) {
+	compare(b, row{"values=JSON/callers=64", func(b *testing.B, members []member) {
+		fill(b, members, putJSON)
+		measure(b, 64, func(c, i int) error {
+			m := members[(c+i)%3]
+			if (c+i)%10 == 0 {
+				return m.updateOrder(b.Context(), keyOf(c), func(o *order) { o.Changes++ })
+			}
+			_, err := m.getOrder(b.Context(), keyOf(c+64*i))
+			return err
+		})
+	}})
+}
+
 // BenchmarkHotKey lets all callers increment one key. The two calls differ only for raft/table.
 func BenchmarkHotKey(b *testing.B) {
 	increment := func(old string) string {

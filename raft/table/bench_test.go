@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/parley-go/parley/admin"
 	"github.com/parley-go/parley/internal/ops/adminapi"
@@ -111,6 +112,42 @@ func BenchmarkRows(b *testing.B) {
 			}
 		})
 	}
+}
+
+// BenchmarkMix lets 64 callers make nine Gets for each Update, on one node without a network or a disk. While the
+// function of any transaction runs, other calls may have to look at their stack. In the second case, one never ends.
+func BenchmarkMix(b *testing.B) {
+	f := startFilled(b, 1000)
+	b.Run("functions=short", f.mix)
+	b.Run("functions=endless", func(b *testing.B) {
+		finish := make(chan struct{})
+		var endless errgroup.Group
+		endless.Go(func() error {
+			return f.db.Atomically(b.Context(), func(*table.Tx) error { <-finish; return nil })
+		})
+		f.mix(b)
+		close(finish)
+		require.NoError(b, endless.Wait())
+	})
+}
+
+func (f filled) mix(b *testing.B) {
+	const callers = 64
+	b.ReportAllocs()
+	var running errgroup.Group
+	for caller := range callers {
+		running.Go(func() (err error) {
+			for n := caller; n < b.N && err == nil; n += callers {
+				if n/callers%10 == caller%10 {
+					_, err = f.Update(b.Context(), f.key(n), func(p *purchase, _ bool) error { p.Changes++; return nil })
+				} else {
+					_, err = f.Get(b.Context(), f.key(n))
+				}
+			}
+			return err
+		})
+	}
+	require.NoError(b, running.Wait())
 }
 
 // eachKey measures a call that gets another key each time.
