@@ -45,11 +45,11 @@ func authorize(w http.ResponseWriter, r *http.Request) (shop string, ok bool) {
 }
 
 func follow[V any](client *http.Client, request *http.Request, apply func(table.Event[V])) {
-	request.Close = true // or HTTP/2 would use a dead connection again
-	for request.Context().Err() == nil {
+	request = request.Clone(request.Context()) // its header will keep the cursor
+	request.Close = true                       // or HTTP/2 would use a dead connection again
+	for ; request.Context().Err() == nil; time.Sleep(time.Second) {
 		err := readStream(client, request, apply)
 		slog.Warn("the stream has ended, so the rows may be out of date", "error", err)
-		time.Sleep(time.Second)
 	}
 }
 
@@ -142,6 +142,7 @@ func startMirror[V comparable](s *website) (m *mirror[V], stop func()) {
 	return m, func() {
 		cancel()
 		running.Wait()
+		require.Empty(s.T(), request.Header.Get("Last-Event-ID"), "another call with this request must begin with the State")
 	}
 }
 
