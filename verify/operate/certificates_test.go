@@ -101,7 +101,7 @@ func TestStolenKeyIsLockedOutAtOnce(t *testing.T) {
 	c.requireKeys("b", 15)
 }
 
-// The deployments remove -voters after the first start. A node must still return, also without its disk.
+// A deployment may remove -voters after the first start. A node must still return, also without its disk.
 func TestNodesReturnWithoutTheFirstVoters(t *testing.T) {
 	c := startFilled(t, "raft")
 	c.stop("a")

@@ -2,7 +2,6 @@ package operate
 
 import (
 	"flag"
-	"fmt"
 	"os"
 	"regexp"
 	"strings"
@@ -13,22 +12,15 @@ import (
 	"github.com/parley-go/parley/server"
 )
 
-// A deployment is a page with a lasting file, and with a command that names the voters for one start.
+// A deployment is a page with a file that lasts, and with a command for the first start.
 type deployment struct {
 	page, language string
-	variable       string // as the lasting file refers to it
-	sources        string // a pattern for the empty default, and for the optional source that overrides it
+	voters         []string
 }
 
 var (
-	kubernetes = deployment{
-		page: "kubernetes.md", language: "yaml", variable: "$(FIRST_VOTERS)",
-		sources: `(?s)name: stock-defaults\ndata: {FIRST_VOTERS: ""}.*{name: stock-defaults}.*{name: stock-first-start, optional: true}`,
-	}
-	systemd = deployment{
-		page: "deployment.md", language: "ini", variable: "${FIRST_VOTERS}",
-		sources: `(?s)\nEnvironment=FIRST_VOTERS=\n.*\nEnvironmentFile=-/run/stock-first-start\n`,
-	}
+	kubernetes = deployment{"kubernetes.md", "yaml", []string{"stock-0", "stock-1", "stock-2"}}
+	systemd    = deployment{"deployment.md", "ini", []string{"a", "b", "c"}}
 )
 
 func (d deployment) lastingFile() string {
@@ -37,58 +29,68 @@ func (d deployment) lastingFile() string {
 	return file
 }
 
-// voters returns Config.Voters of a program that has only the flags of package server.
-func (d deployment) voters(t *testing.T, value string) []string {
-	var config server.Config
+// config returns the voters, the seeds and the directory that the lasting file sets.
+func (d deployment) config(t *testing.T) (config server.Config) {
 	flags := flag.NewFlagSet("stock", flag.ContinueOnError)
 	config.RegisterFlags(flags)
-	file := strings.ReplaceAll(d.lastingFile(), d.variable, value)
-	require.NoError(t, flags.Parse(regexp.MustCompile(`-voters=\S*`).FindAllString(file, -1)))
-	return config.Voters
+	require.NoError(t, flags.Parse(regexp.MustCompile(`-(voters|seeds|dir)=\S*`).FindAllString(d.lastingFile(), -1)))
+	return config
 }
 
-func TestDeploymentsNameNoVoters(t *testing.T) {
+func TestDeploymentsWaitForTheCommandOfTheirPage(t *testing.T) {
+	t.Parallel()
 	for _, d := range []deployment{kubernetes, systemd} {
 		t.Run(d.page, func(t *testing.T) {
-			require.Regexp(t, d.sources, d.lastingFile())
-			require.Empty(t, d.voters(t, ""))
-			require.Equal(t, []string{"a", "b", "c"}, d.voters(t, "a,b,c"))
+			config := d.config(t)
+			require.Equal(t, d.voters, config.Voters)
+			require.NotEmpty(t, config.Seeds, "a server without seeds does not wait")
+			require.NotRegexp(t, `\binit\b`, d.lastingFile())
+			script := localKubectl + strings.ReplaceAll(scriptFrom(t, d.page, "parley init "+config.Dir), config.Dir, "a")
+
+			c := newCluster(t, "raft", "a", "b", "c")
+			c.start(abc, "a", "b", "c")
+			c.await(3, "parley init", "parley status -addr $a")
+			c.run(0, "continued", script)
+			c.waitReady("a", "b", "c")
+			c.run(1, "has data already", script)
 		})
 	}
 }
 
-// firstStartStandIn replaces kubectl, systemctl and parley. The file stock-first-start is the ConfigMap too.
-// The file "started" has what the nodes have read at their restart. The last wait ends as $ending says.
-const firstStartStandIn = `#!/bin/sh
-case "$1 $2" in
-"create configmap") echo "${4#--from-literal=}" >"$3" ;;
-"delete configmap") kill -INT $$; rm -f "$3" ;; # a second Ctrl-C
-"delete pod" | "restart stock") cp stock-first-start started ;;
-"rollout status" | "ready -wait") eval "$ending" ;;
-esac
-`
-
-func TestFirstStartTakesTheVotersBack(t *testing.T) {
-	t.Parallel()
-	for _, d := range []deployment{kubernetes, systemd} {
-		for _, shell := range []string{"sh", "bash"} {
-			t.Run(d.page+" in "+shell, func(t *testing.T) {
-				c := newCluster(t, "raft", "a")
-				script := strings.ReplaceAll(scriptFrom(t, d.page, "trap "), "/run/", "")
-				require.NoError(t, os.WriteFile(c.path("script"), []byte(script), 0o600))
-				for _, program := range []string{"kubectl", "systemctl", "parley"} {
-					require.NoError(t, os.WriteFile(c.path(program+".text"), []byte(firstStartStandIn), 0o600))
-					c.run(0, "", "install "+program+".text "+program) // a file that this process has written can be busy
-				}
-				for ending, status := range map[string]int{
-					"exit 0": 0, "exit 1": 1, "kill -INT $PPID $$": 1, "kill -HUP $PPID $$": 1, "kill -TERM $PPID $$": 1,
-				} {
-					// A shell cannot trap a signal that it inherits as ignored, as under nohup.
-					c.run(status, "", fmt.Sprintf("PATH=$PWD:$PATH ending='%s' env --default-signal %s -e script", ending, shell))
-					c.run(0, `^FIRST_VOTERS=(a,b,c|stock-0,stock-1,stock-2)\n$`, "cat started; rm started")
-					require.NoFileExists(t, c.path("stock-first-start"), ending)
-				}
-			})
-		}
+// The nodes keep their voters in all three starts.
+func TestNodesWithoutTheirVolumesWaitAndSayWhy(t *testing.T) {
+	c := startFilled(t, "raft")
+	c.kill("a", "b", "c")
+	c.run(0, "", "mkdir unmounted; mv a b c unmounted")
+	c.start(abc, "a", "b", "c")
+	for _, name := range []string{"a", "b", "c"} {
+		c.await(3, "is empty.*mount its volumes.*parley init", "parley status -addr $"+name)
 	}
+	c.run(3, "(?m)^no", "parley ready -wait 4s -addr $a") // ten election timeouts
+	c.await(0, "mount its volumes", "cat a.log")
+
+	c.kill("a", "b", "c")
+	c.run(0, "", "rm -r a b c; mv unmounted/* .")
+	c.start(abc, "a", "b", "c")
+	c.waitReady("a", "b", "c")
+	c.requireKeys("b", 15)
+}
+
+// Back up and restore, with the commands of docs/raft-operations.md.
+func TestRestoreByTheRunbookWaitsForItsOperator(t *testing.T) {
+	const page = "raft-operations.md"
+	c := startFilled(t, "raft")
+	c.await(0, "continued", "export PARLEY_ADDR=$a\n"+scriptFrom(t, page, "-part state"))
+	c.write("a", 15, 17)
+	c.loseDisk("a", "b", "c")
+	for _, name := range []string{"a", "b", "c"} {
+		onNode := strings.NewReplacer("-name a", "-name "+name, "DIR", name)
+		c.run(0, "continued", onNode.Replace(scriptFrom(t, page, "state.backup DIR/state")))
+	}
+	c.start(abc, "a", "b", "c")
+	c.await(3, "only a backup.*parley init", "parley status -addr $b")
+	c.run(3, "(?m)^no", "parley ready -wait 4s -addr $b")
+	c.run(0, "continued", strings.ReplaceAll(scriptFrom(t, page, "\tparley init DIR"), "DIR", "b"))
+	c.waitReady("a", "b", "c")
+	c.requireKeys("c", 15)
 }

@@ -132,6 +132,21 @@ func (c *cluster) start(flags string, names ...string) {
 	}
 }
 
+// startNew is like start for a new or a restored cluster. A service on package server then needs its operator.
+func (c *cluster) startNew(flags string, names ...string) {
+	c.start(flags, names...)
+	if c.kind == "raft" {
+		c.initCluster(names[0])
+	}
+}
+
+// initCluster waits until the status of a node asks for the command, and runs it.
+func (c *cluster) initCluster(name string) {
+	c.Helper()
+	c.await(3, "parley init", "parley status -addr $"+name)
+	c.run(0, "new cluster", "parley init "+name)
+}
+
 func (c *cluster) signal(signal syscall.Signal, names ...string) (errs []error) {
 	for _, name := range names {
 		if n := c.nodes[name]; n.cmd != nil {

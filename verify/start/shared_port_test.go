@@ -38,13 +38,15 @@ func TestSharedPortRestartsBehindNginx(t *testing.T) {
 	startProcess(t, dir, nginx, "-p", dir, "-c", "nginx.conf")
 
 	stops := make([]func(), len(names))
-	startNode := func(i int, voters ...string) {
+	startNode := func(i int) {
 		stops[i] = startProcess(t, dir, "./counter", "-name", names[i], "-dir", names[i], "-certificates", "certs",
-			"-listen", private[i], "-advertise", public[i], "-seeds", strings.Join(public, ","), "-voters", strings.Join(voters, ","))
+			"-listen", private[i], "-advertise", public[i], "-seeds", strings.Join(public, ","), "-voters", strings.Join(names, ","))
 	}
 	for i := range names {
-		startNode(i, names...)
+		startNode(i)
 	}
+	output, err := shell(t, dir, "./counter -init-cluster a")
+	require.NoError(t, err, output)
 	waitUntilReady(t, public)
 
 	var count atomic.Int64
