@@ -20,10 +20,13 @@ type StaleTasks struct {
 	tasks []*StaleTask
 }
 
+// A TaskOwner embeds StaleTasks.
+type TaskOwner interface{ list() *StaleTasks }
+
 func (s *StaleTasks) list() *StaleTasks { return s }
 
 // AddStaleTask adds a task to the list of a *raft.Node, until remove is called.
-func AddStaleTask(node interface{ list() *StaleTasks }, task StaleTask) (remove func()) {
+func AddStaleTask(node TaskOwner, task StaleTask) (remove func()) {
 	s := node.list()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -35,9 +38,9 @@ func AddStaleTask(node interface{ list() *StaleTasks }, task StaleTask) (remove 
 	}
 }
 
-// StaleTasksOf returns the tasks that are not well again. A value that is no *raft.Node, and embeds none, has no tasks.
+// StaleTasksOf returns the tasks that are not well again. A value that is no TaskOwner has none.
 func StaleTasksOf(node any) (tasks []StaleTask) {
-	owner, ok := node.(interface{ list() *StaleTasks })
+	owner, ok := node.(TaskOwner)
 	if !ok {
 		return nil
 	}
