@@ -140,10 +140,10 @@ func (c *cluster) startNew(flags string, names ...string) {
 	}
 }
 
-// initCluster waits until the status of a node asks for the command, and runs it.
+// initCluster runs the command when the status of a node shows that it waits.
 func (c *cluster) initCluster(name string) {
 	c.Helper()
-	c.await(3, "parley init", "parley status -addr $"+name)
+	c.await(3, "this node (is empty|has only a backup)", "parley status -addr $"+name)
 	c.run(0, "new cluster", "parley init "+name)
 }
 
