@@ -48,7 +48,7 @@ func (s *Server) judgeRequest() (answer firststart.Answer, newGroups []*newGroup
 	answer = firststart.HasData
 	for i, node := range []*raft.Node{s.Node, s.Leases.Node()} {
 		switch guard := s.guards[i]; {
-		case guard.hasData(s.taskContext) || len(guard.findNodesWithData()) > 0:
+		case guard.hasData(s.taskContext) || len(guard.findNodesWithData(s.taskContext)) > 0:
 		case node.Status().Membership.IsVoter(s.config.Name):
 			newGroups = append(newGroups, guard)
 		default:
