@@ -78,6 +78,19 @@ func TestWriteTellsTheTruthIfItsNodeIsCutOff(t *testing.T) {
 	require.Positive(t, waited, "no write was cut off while it waited for its node")
 }
 
+func TestWriteReturnsIfItsNodeIsRemoved(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		g.must(g.ints(1).Put(g.ctx, "k", 0))
+		g.must(g.nodes[0].Remove(g.ctx, g.names[1]))
+		ctx, cancel := context.WithTimeout(g.ctx, 5*time.Second)
+		defer cancel()
+		g.must(g.ints(1).Put(ctx, "k", 1))
+		g.must(ctx.Err())
+		g.want(g.content(), "k=1")
+		require.ErrorIs(t, g.ints(1).Put(ctx, "k", 2), raft.ErrRemoved)
+	})
+}
+
 // The follower is so far behind that its write reaches it within a snapshot, or just after one.
 func TestWriteReturnsIfItsNodeLoadsASnapshot(t *testing.T) {
 	withGroup(t, table.Config{}, func(g *group) {
