@@ -80,6 +80,29 @@ func TestRewriteKeepsTTLsAndUnknownFields(t *testing.T) {
 	}
 }
 
+func TestFunctionOfRewriteSetsAndEndsTTLs(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		permanent := g.ints(0).WithoutTTL()
+		expiring := g.ints(0).WithTTL(time.Minute)
+		g.must(expiring.Put(g.ctx, "ends", 1))
+		g.must(permanent.Put(g.ctx, "gets", 1))
+		putThrough := func(target table.Table[int]) func(*table.Tx, *table.Row[int]) error {
+			return func(tx *table.Tx, row *table.Row[int]) error {
+				row.Value = 2
+				return target.In(tx).Put(row.Key, row.Value)
+			}
+		}
+		err := permanent.Rewrite(g.ctx, "ends", func(*table.Tx, *table.Row[int]) error { return nil })
+		require.ErrorContains(t, err, "Put it through WithoutTTL().In(tx)")
+
+		g.must(permanent.Rewrite(g.ctx, "ends", putThrough(permanent)))
+		g.must(g.ints(0).Rewrite(g.ctx, "gets", putThrough(expiring)))
+		g.want(g.content(), "ends=2 gets=2")
+		time.Sleep(61 * time.Second)
+		g.want(g.content(), "ends=2")
+	})
+}
+
 // Each node migrates at its start, and is interrupted again and again. Meanwhile, users change the rows.
 func TestRewriteCanBeRepeatedBesideWriters(t *testing.T) {
 	type account struct {
