@@ -75,7 +75,7 @@ func readStream[V any](client *http.Client, request *http.Request, apply func(ta
 		if data, ok := bytes.CutPrefix(line, []byte("data: ")); ok {
 			var e table.Event[V]
 			if err := json.Unmarshal(data, &e); err != nil { // as for the event "failure"
-				return fmt.Errorf("got %.40s: %w", data, err)
+				return fmt.Errorf("the server says %.40s (no event: %w)", bytes.TrimSpace(data), err)
 			}
 			apply(e)
 			request.Header.Set("Last-Event-ID", e.Cursor)
