@@ -210,8 +210,7 @@ func (n *node) checkPlaced(context.Context) error {
 	l := n.layout.Load()
 	if l == nil {
 		if nodes, isNew := parseNodes(n.state.get(nodesKey)); isNew {
-			return fmt.Errorf("the shards of this new cluster have not all begun, for which all of %q must run and be members; "+
-				"if one is lost, no key is written yet, so empty all directories and begin again", nodes)
+			return fmt.Errorf("the shards of this new cluster have not all begun, for which all of %q must run and be members", nodes)
 		}
 		return errors.New(`the node has not got the list of the nodes from the group "state" yet`)
 	}
