@@ -198,7 +198,7 @@ func TestRecipeResumesOnAnotherNodeAfterABadResponse(t *testing.T) {
 		"no majority": {func(s *website, w http.ResponseWriter, r *http.Request) {
 			s.Crash(s.names[1])
 			streamStock(s.ints(1))(w, r)
-		}, `got \"the rows may be out of date`},
+		}, `the server says \"the rows may be out of date`},
 	} {
 		t.Run(name, func(t *testing.T) {
 			log := logtest.CaptureDefault(t)

@@ -95,6 +95,8 @@ func TestFunctionOfRewriteSetsAndEndsTTLs(t *testing.T) {
 		err := permanent.Rewrite(g.ctx, "ends", func(*table.Tx, *table.Row[int]) error { return nil })
 		require.ErrorContains(t, err, "Put it through WithoutTTL().In(tx)")
 
+		g.must(permanent.WithTTL(time.Hour).Rewrite(g.ctx, "ends", func(*table.Tx, *table.Row[int]) error { return nil }))
+
 		g.must(permanent.Rewrite(g.ctx, "ends", putThrough(permanent)))
 		g.must(g.ints(0).Rewrite(g.ctx, "gets", putThrough(expiring)))
 		g.want(g.content(), "ends=2 gets=2")
