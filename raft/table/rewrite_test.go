@@ -105,6 +105,23 @@ func TestFunctionOfRewriteSetsAndEndsTTLs(t *testing.T) {
 	})
 }
 
+func TestRewriteRefusesARowThatIsChangedAndDeleted(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		ints := g.ints(0)
+		g.must(ints.Put(g.ctx, "k", 1))
+		addAndDelete := func(n int) error {
+			return ints.Rewrite(g.ctx, "", func(tx *table.Tx, row *table.Row[int]) error {
+				row.Value += n
+				return ints.In(tx).Delete(row.Key)
+			})
+		}
+		require.ErrorContains(t, addAndDelete(1), "to delete it, set Deleted")
+		g.want(g.content(), "k=1")
+		g.must(addAndDelete(0))
+		g.want(g.content(), "")
+	})
+}
+
 // Each node migrates at its start, and is interrupted again and again. Meanwhile, users change the rows.
 func TestRewriteCanBeRepeatedBesideWriters(t *testing.T) {
 	type account struct {
