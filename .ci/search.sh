@@ -14,7 +14,7 @@ step_platforms-all() {
 
 # The tests have to find planted bugs, and have to pass correct services.
 step_mutants() {
-	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./raft/table ./gossip ./quorum ./ratelimit ./pubsub ./pbft/internal/core -run '^TestMutants$' -mutants
+	with_more_memory go test -count=1 -timeout 1h ./raft ./raft/core ./raft/lease ./raft/table ./server ./gossip ./quorum ./ratelimit ./pubsub ./pbft/internal/core -run '^TestMutants$' -mutants
 	need_spin
 	with_more_memory go -C verify test -count=1 -timeout 1h ./model -run '^TestMutants$' -mutants
 	with_more_memory go test -count=1 -timeout 1h ./server/servertest -skip '^TestCorrectServicesPass$' -mutants

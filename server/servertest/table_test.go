@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/parley-go/parley/admin"
 	rafttable "github.com/parley-go/parley/raft/table"
 	"github.com/parley-go/parley/server"
 	"github.com/parley-go/parley/server/servertest"
@@ -65,4 +67,50 @@ func TestCheckCanReadRowsAfterARestart(t *testing.T) {
 	service := tableService{value: 1}
 	sim.Seeds(t, 3, func(t *testing.T, seed uint64) { servertest.Run(t, seed, service.start) })
 	require.NotZero(t, service.laterChecked.Load())
+}
+
+type resident struct{ Name, City string }
+
+// An indexService finds its rows by a unique index. Its invariant is that another index has all rows.
+type indexService struct{ checkedRows atomic.Int64 }
+
+func (s *indexService) start(config server.Config) (servertest.Node, error) {
+	db := rafttable.New(rafttable.Config{})
+	residents := rafttable.Of[resident](db, "residents")
+	byName := rafttable.Unique(residents, func(r *resident) *string { return &r.Name })
+	byCity := rafttable.By(residents, func(r *resident) *string { return &r.City })
+	node, err := startWith(config, db.StateMachine())
+	if err != nil {
+		return node, err
+	}
+	node.Write = func(ctx context.Context, key string) error { return residents.Put(ctx, key, resident{key, "Oslo"}) }
+	node.Read = func(ctx context.Context, key string) (bool, error) {
+		_, err := byName.Is(key).Get(ctx)
+		if errors.Is(err, rafttable.ErrNotFound) {
+			return false, nil
+		}
+		return err == nil, err
+	}
+	node.Check = func() error {
+		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
+		defer cancel()
+		rows, rowsErr := residents.Local().Count(ctx, "")
+		entries, entriesErr := byCity.Is("Oslo").Local().Count(ctx)
+		if err := errors.Join(rowsErr, entriesErr); err != nil || rows != entries {
+			return fmt.Errorf("%d rows have %d entries (%v)", rows, entries, err)
+		}
+		s.checkedRows.Add(int64(rows))
+		return nil
+	}
+	return node, node.Admin.(*admin.Handler).Add(admin.Tables("db", db))
+}
+
+// A lookup waits for the build of its index, which waits for Apply, which must therefore not wait for Check.
+func TestCheckCanReadAnIndex(t *testing.T) {
+	if !*plantBugs {
+		t.Skip("needs the flag -mutants")
+	}
+	var service indexService
+	sim.Seeds(t, 3, func(t *testing.T, seed uint64) { servertest.Run(t, seed, service.start) })
+	require.NotZero(t, service.checkedRows.Load())
 }
