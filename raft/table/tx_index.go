@@ -1,0 +1,59 @@
+package table
+
+// A transaction sees its own writes in the indexes too. It moves their entries only when a lookup needs them.
+
+import "slices"
+
+// readIndex is read for a span of entries. The commit also depends on the definition, which a drop changes.
+func (tx *Tx) readIndex(db *DB, ix *index, s span) (*tree, error) {
+	if _, err := tx.read(db, only(ix.definitionKey())); err != nil {
+		return nil, err
+	}
+	if _, err := tx.read(db, s); err != nil {
+		return nil, err
+	}
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	if tx.ended {
+		return nil, errEnded
+	}
+	if !tx.indexed.isReady(ix) {
+		tx.unready = ix
+		return nil, notBuiltError(ix)
+	}
+	for _, r := range tx.unindexed {
+		tx.indexed.reindex(r, 0, allShared)
+		tx.indexed.set(r, allShared)
+	}
+	tx.unindexed = nil
+	return tx.indexed.rows, nil
+}
+
+// giveFound is give for a row that an entry has led to. The entry does not change with the other fields, so the
+// row is a read of its own, unless the transaction has made it. Tx.read would not do: a Scan yields the
+// rows as they were at its start, also if its loop has written their keys since.
+func (tx *Tx) giveFound(r *row) error {
+	if err := tx.give(r); err != nil {
+		return err
+	}
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	isOwnWrite := r.revision == revision{id: tx.id}
+	if !tx.readOnly && !tx.ended && !isOwnWrite {
+		s := only(r.key)
+		set(&tx.reads, s, tx.reads[s]+1)
+	}
+	return nil
+}
+
+// changesUniqueValue reports whether the last write changes the entry of its row in a unique index. It compares
+// with the view of the transaction, so that must have made no lookup.
+func (tx *Tx) changesUniqueValue() bool {
+	tx.mu.Lock()
+	defer tx.mu.Unlock()
+	if len(tx.unindexed) == 0 {
+		return false
+	}
+	last := tx.unindexed[len(tx.unindexed)-1]
+	return slices.ContainsFunc(tx.indexed.movesOf(last), func(m move) bool { return m.index.unique })
+}
