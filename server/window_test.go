@@ -178,6 +178,7 @@ func TestOpeningsOutlastASlowApply(t *testing.T) {
 				requireSuccess(t, s.burst(node, 400, time.Hour))
 
 				s.slowApply(0, s.voters...)
+				time.Sleep(10 * time.Second) // a stalled leader hands over to a node that recovers first, which adds an entry
 				before := s.otherEntries("a")
 				requireSuccess(t, s.burst(node, 256, time.Minute))
 				require.Equal(t, before, s.otherEntries("a"), "the ids are open")
