@@ -30,19 +30,28 @@ type tableOrder struct {
 	Created time.Time
 }
 
+// showOrder names each field, because a later release may give a Row more of them.
+func showOrder(row table.Row[tableOrder]) {
+	fmt.Println(row.Key, row.Value, row.Revision, row.Deleted)
+}
+
 // withTable starts a node, calls change, and prints all rows.
 func withTable(change func(*raft.Node, *table.DB)) {
 	db, log := table.New(table.Config{}), openWAL("a")
 	node := must(raft.Start(raft.Config{Transport: must(network.Join("a")), Storage: log, StateMachine: db.StateMachine(), Voters: []string{"a"}}))
 	change(node, db)
 	for row, err := range table.Of[tableOrder](db, "orders").Scan(ctx, "", "") {
-		fmt.Println(must(row, err))
+		showOrder(must(row, err))
 	}
 	for row, err := range table.Of[[]byte](db, "bytes").Scan(ctx, "", "") {
 		fmt.Printf("%q %q %s\n", must(row, err).Key, row.Value, row.Revision)
 	}
 	for e, err := range table.Of[tableOrder](db, "orders").Watch(ctx, "", string(load("cursor"))) {
-		fmt.Println(must(e, err))
+		check(err)
+		fmt.Println(e.State, e.Cursor)
+		for _, row := range e.Changes {
+			showOrder(row)
+		}
 		break
 	}
 	fmt.Printf("%s\n", must(db.RetryStore("keys").Claim(ctx, "snapshot", []byte("another claim"), time.Hour)))
