@@ -4,10 +4,13 @@ import (
 	"cmp"
 	"encoding"
 	"encoding/json"
+	"fmt"
 	"math/rand/v2"
 	"net"
+	"os"
 	"reflect"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -298,7 +301,7 @@ func TestKeptNullClearsOnlyAPointer(t *testing.T) {
 	}
 }
 
-// allKinds has a field of each kind, as a value and behind pointers.
+// allKinds has a field of each kind, as a value and behind pointers. A golden file depends on it.
 type allKinds struct {
 	S  string
 	N  int64
@@ -400,4 +403,31 @@ func TestReaderIsLinear(t *testing.T) {
 			require.Less(t, time.Since(start), 20*time.Second)
 		})
 	}
+}
+
+// A later release, with any version of Go and in any time zone, must make the same bytes of these definitions and rows.
+func TestFieldsOfRelease20(t *testing.T) {
+	data, err := os.ReadFile("testdata/release20/fields.txt")
+	require.NoError(t, err)
+	var got strings.Builder
+	probes, _ := probesOf(t, reflect.TypeFor[allKinds]())
+	for _, p := range probes {
+		fmt.Fprintf(&got, "field %v %x\n", p.field.path, codec.Append(nil, p.field.code))
+	}
+	for line := range strings.Lines(string(data)) {
+		quoted, isRow := strings.CutPrefix(strings.TrimSpace(line), "row ")
+		if !isRow {
+			continue
+		}
+		row, err := strconv.Unquote(quoted)
+		require.NoError(t, err)
+		var doc document
+		doc.parse(row)
+		fmt.Fprintf(&got, "row %s\nentry", quoted)
+		for _, p := range probes {
+			fmt.Fprintf(&got, " %x", p.field.appendOrdered(nil, doc.find(p.field)))
+		}
+		got.WriteString("\n")
+	}
+	require.Equal(t, string(data), got.String())
 }
