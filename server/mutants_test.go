@@ -30,7 +30,7 @@ func TestMutants(t *testing.T) {
 		},
 		{
 			Test: "TestIndexOfAnAddedGroupCountsOnlyOnThePage", Name: "a page is ready before its indexes",
-			File: "../admin/table.go", Old: ".CheckReady() }", New: ".CheckCommand(nil) }; ready = nil",
+			File: "../admin/table.go", Old: ".CheckReady() }", New: ".CheckReady() }\nready = nil",
 		},
 	})
 }

@@ -88,7 +88,7 @@ func TestTableDeleteMakesRoomForABlockedIndex(t *testing.T) {
 	_, err := node.byEmail.Count(ctx)
 	require.ErrorIs(t, err, table.ErrFull)
 	s.run(exitNo, "MaxBytes", "ready")
-	s.run(exitOK, `users +email \(unique\) +blocked +0\.0%`, "table", "list")
+	s.run(exitOK, `users +email \(unique\) +blocked \(0%\)`, "table", "list")
 	for _, key := range []string{"ann", "bob"} {
 		s.run(exitOK, fmt.Sprintf("Deleted %q", key), "table", "delete", "users", key, "-yes")
 	}

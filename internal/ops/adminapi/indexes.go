@@ -1,6 +1,9 @@
 package adminapi
 
-import "slices"
+import (
+	"fmt"
+	"slices"
+)
 
 // A DBIndex describes an index of a DB. Table and Fields are empty if only another node knows them so far.
 type DBIndex struct {
@@ -27,41 +30,19 @@ const (
 	IndexDropping   IndexState = "dropping"   // no member declares it
 )
 
-func (s IndexState) cell() Cell {
-	switch s {
-	case IndexReady:
-		return state(string(s), Good)
-	case IndexBlocked:
-		return state(string(s), Bad)
-	}
-	return state(string(s), Warn)
-}
-
 func (d DB) indexTable() Table {
-	t := NewTable("Indexes", d.Name, "Table", "Fields", "State", "#Built", "#Size", "#Duplicates", "Claimed by", "ID")
+	t := NewTable("Indexes", d.Name, "Table", "Fields", "State", "#Size", "#Duplicates", "Claimed by")
 	var bytes int64
 	for _, index := range d.Indexes {
 		bytes += index.Bytes
 		table, fields := index.nameCells()
-		var id Cell
-		if d.needsID(index) {
-			id = text(index.ID)
-		}
-		t.Add(table, fields, index.State.cell(), index.progressCell(), text(Bytes(index.Bytes)), index.duplicatesCell(), text(Names(index.ClaimedBy)), id)
+		t.Add(table, fields, index.stateCell(), text(Bytes(index.Bytes)), index.duplicatesCell(), text(Names(index.ClaimedBy)))
 	}
 	t.Summary = Bytes(bytes) + " in all."
 	if slices.ContainsFunc(d.Indexes, func(index DBIndex) bool { return index.State == IndexIncomplete }) {
 		t.Summary += " For an incomplete index, see the status of a member that claims it."
 	}
 	return t
-}
-
-// needsID reports whether the table and the fields do not tell an index from the others.
-func (d DB) needsID(index DBIndex) bool {
-	looksAlike := func(other DBIndex) bool {
-		return other.ID != index.ID && other.Table == index.Table && slices.Equal(other.Fields, index.Fields)
-	}
-	return len(index.Fields) == 0 || slices.ContainsFunc(d.Indexes, looksAlike)
 }
 
 func (i DBIndex) nameCells() (table, fields Cell) {
@@ -74,11 +55,17 @@ func (i DBIndex) nameCells() (table, fields Cell) {
 	return tableName(i.Table), text(Names(i.Fields))
 }
 
-func (i DBIndex) progressCell() Cell {
-	if i.State == IndexReady || i.State == IndexDropping {
-		return Cell{}
+func (i DBIndex) stateCell() Cell {
+	withProgress := fmt.Sprintf("%s (%d%%)", i.State, int(100*i.Progress))
+	switch i.State {
+	case IndexReady:
+		return state(string(i.State), Good)
+	case IndexDropping:
+		return state(string(i.State), Warn)
+	case IndexBlocked:
+		return state(withProgress, Bad)
 	}
-	return share(i.Progress)
+	return state(withProgress, Warn)
 }
 
 func (i DBIndex) duplicatesCell() Cell {

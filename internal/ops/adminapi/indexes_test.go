@@ -20,7 +20,7 @@ func linesOf(t Table) (lines []string) {
 	return lines
 }
 
-func TestTableOfIndexesTellsThemApart(t *testing.T) {
+func TestTableOfIndexesShowsEachStateAsText(t *testing.T) {
 	table := DB{Indexes: []DBIndex{
 		{ID: "01", State: IndexIncomplete, Bytes: 1, ClaimedBy: []string{"b"}},
 		{ID: "02", Table: "users", Fields: []string{"age"}, State: IndexDropping, Bytes: 2},
@@ -29,11 +29,11 @@ func TestTableOfIndexesTellsThemApart(t *testing.T) {
 		{ID: "05", Table: "\x1b[2J", Fields: []string{" \u202e"}, State: IndexBlocked, ClaimedBy: []string{"\n"}},
 	}}.indexTable()
 	require.Equal(t, []string{
-		"(unknown)||incomplete|0.0%|1 B||b|01",
-		"users|age|dropping||2 B|||02",
-		"users|age|building|25.0%|3 B||a, c|03",
-		`""|a, b.c (unique)|ready||4 B|1,200||`,
-		`"\x1b[2J"|" \u202e"|blocked|0.0%|0 B||"\n"|`,
+		"(unknown)||incomplete (0%)|1 B||b",
+		"users|age|dropping|2 B||",
+		"users|age|building (25%)|3 B||a, c",
+		`""|a, b.c (unique)|ready|4 B|1,200|`,
+		`"\x1b[2J"|" \u202e"|blocked (0%)|0 B||"\n"`,
 	}, linesOf(table))
 	require.Equal(t, "10 B in all. For an incomplete index, see the status of a member that claims it.", table.Summary)
 }

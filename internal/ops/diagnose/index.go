@@ -40,22 +40,27 @@ func blockedIndexes(indexes []table.IndexStats) (problems []Problem) {
 			continue
 		}
 		reported = append(reported, index.Obstacle.Error())
-		problems = append(problems, blockedIndex(index))
+		problems = append(problems, blockedBy(index.Obstacle))
 	}
 	return problems
 }
 
-func blockedIndex(index table.IndexStats) Problem {
-	p := Problem{Kind: IndexBlocked, Text: fmt.Sprintf("%v, so this node cannot build its indexes, and is not ready", index.Obstacle)}
+func blockedBy(obstacle error) Problem {
+	p := Problem{Kind: IndexBlocked}
+	var cause string
 	switch {
-	case errors.Is(index.Obstacle, table.ErrFull):
-		p.Advice = "roll this node back, and make room before the next try"
-	case errors.Is(index.Obstacle, raft.ErrVersion):
-		p.Advice = "roll this node back, and upgrade all members before the next try"
+	case errors.Is(obstacle, table.ErrFull):
+		cause = "the DB has no room for an index"
+		p.Advice = "roll this node back until then, or delete rows"
+	case errors.Is(obstacle, raft.ErrVersion):
+		cause = "a member is too old for indexes"
+		p.Advice = "roll this node back, and upgrade all members first"
 	default:
+		cause = "the first index waits for a member that does not answer"
 		p.Advice = "start that member, or remove it"
 		p.needsLeader = true
 	}
+	p.Text = fmt.Sprintf("%s, so this node is not ready (%v)", cause, obstacle)
 	return p
 }
 
