@@ -19,8 +19,17 @@ const (
 	rewritten   = 1_000_000 // what a Rewrite adds to a value
 )
 
-// The rows are the values of three keys. 0 means none.
+// The rows are the values of the three keys with modelPrefix. 0 means none.
 type rows [3]int
+
+const modelPrefix = "k"
+
+func modelKey(i int) string { return fmt.Sprint(modelPrefix, i) }
+
+func numberOf(modelKey string) int { return int(modelKey[len(modelPrefix)] - '0') }
+
+// recordOf returns what is stored for a value. It moves in the indexes, but none refuses it.
+func recordOf(value int) oldRecord { return oldRecord{ID: value, Group: value % groups} }
 
 // A state is what the model knows. A row expires there only when a call finds it missing.
 type state struct {
@@ -130,40 +139,41 @@ var model = porcupine.Model{
 
 // run makes a call. With an error, the outcome has what the last run of its function has read.
 func (c call) run(ctx context.Context, db *table.DB) (o outcome, err error) {
-	t, key := table.Of[int](db, "t"), fmt.Sprint(c.key)
+	t, key := table.Of[oldRecord](db, tableName), modelKey(c.key)
 	permanent := t.WithoutTTL()
-	list := func(scan iter.Seq2[table.Row[int], error]) error {
+	value := recordOf(c.value)
+	list := func(scan iter.Seq2[table.Row[oldRecord], error]) error {
 		o.read = rows{}
 		for r, err := range scan {
 			if err != nil {
 				return err
 			}
-			o.read[r.Key[0]-'0'] = r.Value
+			o.read[numberOf(r.Key)] = r.Value.ID
 		}
 		return nil
 	}
 	switch c.kind {
 	case "get":
-		var r table.Row[int]
+		var r table.Row[oldRecord]
 		r, err = t.Get(ctx, key)
-		o.read[c.key] = r.Value
+		o.read[c.key] = r.Value.ID
 		if errors.Is(err, table.ErrNotFound) {
 			err = nil
 		}
 	case "list", "last":
-		err = list(t.Scan(ctx, "", ""))
+		err = list(t.Scan(ctx, modelPrefix, ""))
 	case "local":
-		err = list(t.Local().Scan(ctx, "", ""))
+		err = list(t.Local().Scan(ctx, modelPrefix, ""))
 	case "put":
-		err = permanent.Put(ctx, key, c.value)
+		err = permanent.Put(ctx, key, value)
 	case "put with TTL":
-		err = t.WithTTL(c.ttl).Put(ctx, key, c.value)
+		err = t.WithTTL(c.ttl).Put(ctx, key, value)
 	case "delete":
 		err = t.Delete(ctx, key)
 	case "swap":
-		_, err = t.Update(ctx, key, func(v *int, _ bool) error {
-			o.read[c.key] = *v
-			*v = c.value
+		_, err = t.Update(ctx, key, func(v *oldRecord, _ bool) error {
+			o.read[c.key] = v.ID
+			*v = value
 			return nil
 		})
 		if err != nil && strings.Contains(err.Error(), "has a TTL") {
@@ -172,21 +182,21 @@ func (c call) run(ctx context.Context, db *table.DB) (o outcome, err error) {
 		}
 	case "rotate":
 		err = db.Atomically(ctx, func(tx *table.Tx) error {
-			in, next := permanent.In(tx), fmt.Sprint((c.key+1)%3)
-			err := list(in.Scan("", ""))
+			in, next := permanent.In(tx), modelKey((c.key+1)%3)
+			err := list(in.Scan(modelPrefix, ""))
 			if o.read[c.key] == 0 {
-				return errors.Join(err, in.Delete(next), in.Put(key, c.value))
+				return errors.Join(err, in.Delete(next), in.Put(key, value))
 			}
-			return errors.Join(err, in.Put(next, o.read[c.key]), in.Put(key, c.value))
+			return errors.Join(err, in.Put(next, recordOf(o.read[c.key])), in.Put(key, value))
 		})
 	case "rewrite":
-		err = t.Rewrite(ctx, "", func(_ *table.Tx, r *table.Row[int]) error {
-			o.read[r.Key[0]-'0'] = r.Value
-			r.Value += rewritten
+		err = t.Rewrite(ctx, modelPrefix, func(_ *table.Tx, r *table.Row[oldRecord]) error {
+			o.read[numberOf(r.Key)] = r.Value.ID
+			r.Value = recordOf(r.Value.ID + rewritten)
 			return nil
 		})
 	case "purge":
-		err = t.Rewrite(ctx, key, func(_ *table.Tx, r *table.Row[int]) error {
+		err = t.Rewrite(ctx, key, func(_ *table.Tx, r *table.Row[oldRecord]) error {
 			r.Deleted = true
 			return nil
 		})

@@ -16,7 +16,7 @@ import (
 
 // A history has the calls that have taken effect, or may have.
 type history struct {
-	clock atomic.Int64
+	clock *atomic.Int64
 
 	mu         sync.Mutex
 	operations []porcupine.Operation
@@ -70,4 +70,23 @@ func (h *history) add(c call, began int64, o outcome) {
 		h.finished[c.client]++
 	}
 	h.operations = append(h.operations, op)
+}
+
+// narrowed returns the calls, but each write of a new value has only the instant at which it was first applied. That
+// allows fewer orders, so it hides no fault, and spares porcupine most of its search.
+func (h *history) narrowed(past *timeline) (operations []porcupine.Operation) {
+	for _, op := range h.operations {
+		c := op.Input.(call)
+		commit := past.commits[c.value]
+		at := past.moments[commit].at
+		if commit != 0 && op.Call < at && at < op.Return {
+			op.Call = at
+			op.Return = at
+		}
+		alwaysShows := c.kind == "put" || c.kind == "put with TTL" || c.kind == "rotate" // swaps can share a commit
+		if isVoid := op.Output.(outcome).uncertain && alwaysShows && commit == 0; !isVoid {
+			operations = append(operations, op)
+		}
+	}
+	return operations
 }
