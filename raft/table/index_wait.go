@@ -36,6 +36,9 @@ func (p *progress) obstacleOf(ix *index) error { return p.obstacles[ix] }
 
 // causeFor returns what holds up a declared index, or nil if only time does.
 func (p *progress) causeFor(ix *index) error {
+	if errors.Is(p.failure, raft.ErrRemoved) { // such a node checks no obstacle again
+		return p.failure
+	}
 	if obstacle := p.obstacleOf(ix); obstacle != nil {
 		return obstacle
 	}
