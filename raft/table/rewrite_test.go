@@ -88,8 +88,7 @@ func TestFunctionOfRewriteSetsAndEndsTTLs(t *testing.T) {
 		g.must(permanent.Put(g.ctx, "gets", 1))
 		putThrough := func(target table.Table[int]) func(*table.Tx, *table.Row[int]) error {
 			return func(tx *table.Tx, row *table.Row[int]) error {
-				row.Value = 2
-				return target.In(tx).Put(row.Key, row.Value)
+				return target.In(tx).Put(row.Key, 2)
 			}
 		}
 		err := permanent.Rewrite(g.ctx, "ends", func(*table.Tx, *table.Row[int]) error { return nil })
@@ -105,21 +104,36 @@ func TestFunctionOfRewriteSetsAndEndsTTLs(t *testing.T) {
 	})
 }
 
-func TestRewriteRefusesARowThatIsChangedAndDeleted(t *testing.T) {
-	withGroup(t, table.Config{}, func(g *group) {
-		ints := g.ints(0)
-		g.must(ints.Put(g.ctx, "k", 1))
-		addAndDelete := func(n int) error {
-			return ints.Rewrite(g.ctx, "", func(tx *table.Tx, row *table.Row[int]) error {
-				row.Value += n
-				return ints.In(tx).Delete(row.Key)
+func TestRewriteRefusesARowThatIsChangedInBothWays(t *testing.T) {
+	writes := map[string]struct {
+		write func(table.TxTable[int]) error
+		want  string
+	}{
+		"Put":    {func(ints table.TxTable[int]) error { return ints.Put("k", 5) }, "k=5"},
+		"Delete": {func(ints table.TxTable[int]) error { return ints.Delete("k") }, ""},
+	}
+	for name, c := range writes {
+		t.Run(name, func(t *testing.T) {
+			withGroup(t, table.Config{}, func(g *group) {
+				ints := g.ints(0)
+				g.must(ints.Put(g.ctx, "k", 1))
+				writeAfter := func(change func(*table.Row[int])) error {
+					return ints.Rewrite(g.ctx, "", func(tx *table.Tx, row *table.Row[int]) error {
+						change(row)
+						return c.write(ints.In(tx))
+					})
+				}
+				err := writeAfter(func(row *table.Row[int]) { row.Value++ })
+				require.ErrorContains(t, err, "one change would be lost")
+				err = writeAfter(func(row *table.Row[int]) { row.Deleted = true })
+				require.ErrorContains(t, err, "one change would be lost")
+				g.want(g.content(), "k=1")
+
+				g.must(writeAfter(func(*table.Row[int]) {}))
+				g.want(g.content(), c.want)
 			})
-		}
-		require.ErrorContains(t, addAndDelete(1), "to delete it, set Deleted")
-		g.want(g.content(), "k=1")
-		g.must(addAndDelete(0))
-		g.want(g.content(), "")
-	})
+		})
+	}
 }
 
 // Each node migrates at its start, and is interrupted again and again. Meanwhile, users change the rows.
