@@ -240,3 +240,36 @@ func TestNoMethodOfATableMentionsARange(t *testing.T) {
 		}
 	}
 }
+
+// Each worker takes the oldest job that is due, so the end of its span differs in each run.
+func TestWorkersTakeEachJobOfAnIndexOnce(t *testing.T) {
+	const workers, jobsEach = 6, 5
+	withVersions(t, 2, 2, 2, func(f *fleet) {
+		for i := range workers * jobsEach {
+			f.must(f.on("a").accounts.Put(f.ctx, fmt.Sprint(i), account{Tenant: "jobs", Created: time.Now().UTC()}))
+		}
+		var taken sync.Map
+		var running sync.WaitGroup
+		for i := range workers {
+			p := f.on(f.voters[i%3])
+			running.Go(func() {
+				for done := 0; done < jobsEach && f.ctx.Err() == nil; {
+					var job table.Row[account]
+					err := p.db.Atomically(f.ctx, func(tx *table.Tx) (err error) {
+						job, err = firstIn(tx, p.byTenant.Is("jobs").Before(time.Now()).Range)
+						return errors.Join(err, p.accounts.In(tx).Delete(job.Key))
+					})
+					if errors.Is(err, raft.ErrDropped) { // it has lost too often
+						continue
+					}
+					f.equal(err, nil)
+					_, twice := taken.LoadOrStore(job.Key, true)
+					f.equal(twice, false)
+					done++
+				}
+			})
+		}
+		running.Wait()
+		f.equal(countIn(f, f.on("a").byTenant.Range), 0)
+	})
+}
