@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -222,6 +223,9 @@ func TestNodeWithoutALeaderDoesNotBlameItsIndex(t *testing.T) {
 	simulateIndexes(t, true, func(t *testing.T, s *indexSite) {
 		time.Sleep(20 * time.Second)
 		require.Empty(t, causesIn(s.requireUnready("a", "parley init")))
+		err := customersOf(s.dbs["a"]).Put(s.within(5*time.Second), "early", customer{})
+		require.ErrorIs(t, err, raft.ErrDropped)
+		require.ErrorContains(t, err, "parley init")
 
 		s.load()
 		s.crash("b")
@@ -231,6 +235,19 @@ func TestNodeWithoutALeaderDoesNotBlameItsIndex(t *testing.T) {
 		require.Empty(t, causesIn(s.requireUnready("a", "leader")))
 		s.start("b")
 		s.requireServing("a", "b")
+	})
+}
+
+// A slow leader serves alone, so its indexes must not take the last ready node away.
+func TestSlowLeaderStaysReadyWithItsIndex(t *testing.T) {
+	simulateIndexes(t, true, func(t *testing.T, s *indexSite) {
+		s.load()
+		require.NoError(t, s.servers["a"].Node.TransferLeadership(s.within(time.Minute), "a"))
+		require.NoError(t, s.servers["a"].Leases.Node().TransferLeadership(s.within(time.Minute), "b"))
+		time.Sleep(2 * time.Second)
+		s.keepWriting(func(ctx context.Context) { _ = customersOf(s.dbs["a"]).Put(ctx, "busy", customer{}) })
+		s.slowDown(900*time.Millisecond, "b", "c")
+		require.Equal(t, [3]int{5, 0, 0}, s.probeAll())
 	})
 }
 

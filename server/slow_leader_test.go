@@ -49,13 +49,13 @@ func (s *site) slowDown(roundTrip time.Duration, others ...string) {
 	}
 }
 
-// keepWriting proposes commands on a until the servers stop, because a slow leader without load steps down.
-func (s *site) keepWriting() {
+// keepWriting calls write in tasks of a until the servers stop, because a slow leader without load steps down.
+func (s *site) keepWriting(write func(context.Context)) {
 	a := s.servers["a"]
 	for range 10 {
 		a.Go(func(ctx context.Context) error {
 			for ctx.Err() == nil {
-				_, _ = a.Propose(ctx, nil)
+				write(ctx)
 				time.Sleep(100 * time.Millisecond)
 			}
 			return nil
@@ -66,7 +66,11 @@ func (s *site) keepWriting() {
 
 func TestOnlyTheGroupStateIsTimed(t *testing.T) {
 	slowNode := func(s *site) { s.slowDown(900*time.Millisecond, "b", "c") }
-	slowLeader := func(s *site) { s.keepWriting(); slowNode(s) }
+	slowLeader := func(s *site) {
+		a := s.servers["a"]
+		s.keepWriting(func(ctx context.Context) { _, _ = a.Propose(ctx, nil) })
+		slowNode(s)
+	}
 	for name, c := range map[string]struct {
 		state, lease string // the leaders
 		fault        func(*site)
