@@ -25,6 +25,31 @@ func TestFartherFollowerCatchesUpDuringReads(t *testing.T) {
 	})
 }
 
+// The follower has saved the last entry, but not its commit. Its round trip is longer than a heartbeat.
+func TestFarFollowerLearnsTheLastCommitAfterARestart(t *testing.T) {
+	runLoaded(t, noFaults, func(t *testing.T, g *loadedGroup) {
+		g.startGroup()
+		leader, far := g.leader(), g.follower()
+		link := sim.Faults{Delay: sim.Constant(100 * time.Millisecond)}
+		g.Link(leader, far).Set(link)
+		g.Link(far, leader).Set(link)
+		time.Sleep(3 * time.Second)
+		last := g.nodes[far].node.Status().Last
+		_, err := g.nodes[leader].node.Propose(g.within(time.Second), nil)
+		require.NoError(t, err)
+		for g.nodes[far].node.Status().Last == last {
+			time.Sleep(time.Millisecond)
+		}
+		time.Sleep(time.Millisecond)
+		g.crash(far)
+		time.Sleep(5 * time.Second)
+
+		n := g.start(far).node
+		require.LessOrEqual(t, n.Status().Commit, last)
+		require.NoError(t, n.Barrier(g.within(5*time.Second)))
+	})
+}
+
 func TestSlowRestoreNeedsOneSnapshot(t *testing.T) {
 	runLoaded(t, tenMillisecondRTT, func(t *testing.T, g *loadedGroup) {
 		g.config.SnapshotEntries, g.config.KeepEntries = 10, 1
