@@ -165,6 +165,25 @@ func TestIndexWithoutRoomStopsADeployAtItsFirstNode(t *testing.T) {
 	})
 }
 
+// A rollout may wait for "parley ready" instead of the probe of the server.
+func TestPageWithoutTablesStopsADeployToo(t *testing.T) {
+	simulateIndexes(t, false, func(t *testing.T, s *indexSite) {
+		s.load()
+		s.hasIndex = true
+		s.maxBytes = tooSmall
+		s.deploy("a")
+		time.Sleep(20 * time.Second)
+		for _, part := range []admin.Part{admin.Raft("state", s.servers["a"].Node), admin.RaftHost("groups", s.servers["a"].Host)} {
+			var status adminapi.Status
+			page := newPage(t, admin.Config{}, part)
+			require.NoError(t, json.Unmarshal(record(page).Body.Bytes(), &status))
+			require.False(t, status.Ready.OK)
+			require.Contains(t, status.Problems[0].Text, "MaxBytes")
+			require.True(t, status.CanStop.OK, "a rollback must be able to stop the node")
+		}
+	})
+}
+
 func TestFirstIndexNamesTheMemberThatIsDown(t *testing.T) {
 	simulateIndexes(t, false, func(t *testing.T, s *indexSite) {
 		s.load()
