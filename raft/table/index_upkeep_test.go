@@ -155,6 +155,15 @@ func TestNodeGetsItsIndexesInAFullDBWithAMemberDown(t *testing.T) {
 	})
 }
 
+// The table is empty and the time short, so that the test also ends if they do.
+func TestNodesDoNotDropAndBuildInTurn(t *testing.T) {
+	withVersions(t, 2, 3, 1, func(f *fleet) {
+		time.Sleep(3 * time.Second)
+		f.equal(f.entriesDuring("a", time.Second), 0)
+		f.equal(len(f.indexNames("c")), 3)
+	})
+}
+
 func TestIndexesCostNoWritesWhileIdleOrAfterRestarts(t *testing.T) {
 	withVersions(t, 2, 3, 1, func(f *fleet) {
 		f.ctx = f.T().Context()
