@@ -284,3 +284,25 @@ func TestIndexOfAnAddedGroupCountsOnlyOnThePage(t *testing.T) {
 		require.Contains(t, body, "MaxBytes")
 	})
 }
+
+// The group begins only when its last voter runs it, so no earlier node can wait for its index.
+func TestRolloutCanAddAGroupWithAnIndex(t *testing.T) {
+	simulateIndexes(t, false, func(t *testing.T, s *indexSite) {
+		s.load()
+		var db *table.DB
+		for _, name := range abc {
+			s.deploy(name)
+			db = table.New(table.Config{})
+			declareEmail(db)
+			_, err := s.servers[name].StartGroup(raft.Config{Group: "shard", StateMachine: db.StateMachine(), Voters: abc})
+			require.NoError(t, err)
+			time.Sleep(15 * time.Second)
+
+			var status adminapi.Status
+			page := newPage(t, admin.Config{}, admin.RaftHost("groups", s.servers[name].Host), admin.Tables("shard", db))
+			require.NoError(t, json.Unmarshal(record(page).Body.Bytes(), &status))
+			require.True(t, status.Ready.OK, "%s: %v", name, status.Ready.Reasons)
+		}
+		require.True(t, db.Stats().Indexes[0].Ready)
+	})
+}

@@ -69,6 +69,9 @@ func (db *DB) checkReady() error {
 		if p.allows(ix, v) {
 			continue
 		}
+		if db.node.Load().Status().NewGroup { // it begins only once the rollout has reached its other voters
+			return nil
+		}
 		if cause := p.causeFor(ix); cause != nil {
 			return fmt.Errorf("%w: %w", notBuiltError(ix), cause)
 		}
