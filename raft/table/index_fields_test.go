@@ -142,14 +142,14 @@ func TestNeighbourThatMayTakeTheNameIsRefused(t *testing.T) {
 }
 
 func TestWhichFieldsARowCanLack(t *testing.T) {
-	type value struct {
+	type value[H any] struct { // go fix would remove omitempty from a field that it knows to be a struct
 		*Contact
 		Plain   home
-		Empty   home `json:",omitempty"`
+		Empty   H    `json:",omitempty"`
 		Zero    home `json:",omitzero"`
 		Pointer *struct{ Inner home }
 	}
-	places, err := selectedPlaces(func(v **value) []any {
+	places, err := selectedPlaces(func(v **value[home]) []any {
 		return []any{&(*v).Plain.City, &(*v).Empty.City, &(*v).Plain.Zip, &(*v).Zero.City, &(*v).Pointer.Inner.City, &(*v).Email, &(*v).Deleted, v}
 	})
 	require.NoError(t, err)

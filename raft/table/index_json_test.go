@@ -245,12 +245,12 @@ type (
 		stamps
 		home  `json:"home"`
 		Email label   `json:"email"`
-		Dash  float64 `json:"-,"`
+		Dash  float64 `json:"-,"` //lint:ignore SA5008 The name is a dash.
 	}
 	secondCustomer struct {
 		*Contact
 		Home *home
-		Dash float32 `json:"-,omitzero"`
+		Dash float32 `json:"-,omitzero"` //lint:ignore SA5008 The name is a dash.
 	}
 )
 

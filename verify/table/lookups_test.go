@@ -107,11 +107,11 @@ type answer struct {
 func (a answer) equal(b answer) bool { return a.count == b.count && slices.Equal(a.rows, b.rows) }
 
 func (a answer) String() string {
-	text := fmt.Sprint("the count ", a.count)
+	parts := []string{fmt.Sprint("the count ", a.count)}
 	for _, r := range a.rows {
-		text += fmt.Sprintf(", %.4s: %+v", r.key, r.value)
+		parts = append(parts, fmt.Sprintf("%.4s: %+v", r.key, r.value))
 	}
-	return text
+	return strings.Join(parts, ", ")
 }
 
 // A reader has the methods of a TxRange.
