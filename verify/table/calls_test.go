@@ -101,7 +101,8 @@ func (c call) step(s state, o outcome) (bool, state) {
 		if !c.reads(key) {
 			continue
 		}
-		mayExpire := deadline != 0 && deadline <= o.ended.UnixNano()
+		isLateEnough := o.uncertain || deadline <= o.ended.UnixNano() // an uncertain call can commit after its end
+		mayExpire := deadline != 0 && isLateEnough
 		mustExpire := c.kind == "last"
 		if mayExpire && (o.read[key] == 0 || mustExpire) {
 			s.set(key, 0, 0)

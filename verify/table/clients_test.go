@@ -2,7 +2,6 @@ package table_test
 
 import (
 	"context"
-	"errors"
 	"math"
 	"sync"
 	"sync/atomic"
@@ -10,13 +9,13 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
-	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/table"
 )
 
 // A history has the calls that have taken effect, or may have.
 type history struct {
-	clock *atomic.Int64
+	cluster *cluster
+	clock   *atomic.Int64
 
 	mu         sync.Mutex
 	operations []porcupine.Operation
@@ -30,7 +29,7 @@ func (h *history) perform(c call, db *table.DB) {
 	defer cancel()
 	began := h.clock.Add(1)
 	o, err := c.run(ctx, db)
-	o.uncertain = errors.Is(err, raft.ErrUncertain)
+	o.uncertain = c.writes() && h.cluster.isUncertain(c.began, err)
 	if c.kind == "rewrite" {
 		h.addRewrite(c, began, o, err)
 	} else if err == nil || o.uncertain {

@@ -3,6 +3,7 @@ package table_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"math/rand/v2"
@@ -28,6 +29,7 @@ var (
 // A cluster is three simulated nodes. Only one goroutine starts and stops them.
 type cluster struct {
 	world    *sim.World
+	faults   sim.Faults
 	nodes    [3]atomic.Pointer[node]
 	storages [3]raft.Storage
 	log      commandLog
@@ -45,8 +47,8 @@ type node struct {
 	atLeast atomic.Uint64 // a read through Local sees the log up to this index
 }
 
-func startCluster(w *sim.World) *cluster {
-	c := &cluster{world: w, log: commandLog{commands: map[uint64]loggedCommand{}}, stepped: make(chan struct{})}
+func startCluster(w *sim.World, faults sim.Faults) *cluster {
+	c := &cluster{world: w, faults: faults, log: commandLog{commands: map[uint64]loggedCommand{}}, stepped: make(chan struct{})}
 	c.program = drawProgram(w.Rand("first program"))
 	for i, name := range names {
 		c.storages[i] = raft.NewMemoryStorage()
@@ -70,6 +72,14 @@ func (c *cluster) start(i int, transport *sim.Transport, p program) {
 }
 
 func (c *cluster) any(r *rand.Rand) *node { return c.nodes[r.IntN(3)].Load() }
+
+// isUncertain reports whether a write that has just ended with err may be applied. A restarted leader drops the duplicate
+// of a call that it has committed before. The session then tries again, unless its node or its context ends.
+func (c *cluster) isUncertain(began time.Time, err error) bool {
+	wasCutShort := errors.Is(err, raft.ErrClosed) || errors.Is(err, context.DeadlineExceeded)
+	mayBeDuplicated := c.faults.Duplicate > 0 && time.Since(began) > 0
+	return errors.Is(err, raft.ErrUncertain) || wasCutShort && mayBeDuplicated
+}
 
 func (c *cluster) restart(i int, p program, pause time.Duration) {
 	c.world.Crash(names[i])
@@ -107,7 +117,7 @@ func (c *cluster) deploy(r *rand.Rand) {
 
 // setDelay sets that of all links. nil is the default.
 func (c *cluster) setDelay(delay sim.Delay) {
-	faults := lossy
+	faults := c.faults
 	faults.Delay = delay
 	for i, name := range names {
 		next := names[(i+1)%3]

@@ -47,7 +47,7 @@ func (c indexCall) commitIn(commits map[int]int) (commit int) {
 // checkOutcome requires that no acknowledged write is lost, and that no refused one is applied.
 func (c indexCall) checkOutcome(t *testing.T, committed bool) {
 	isRefused := errors.Is(c.err, table.ErrDuplicate) || errors.Is(c.err, raft.ErrDropped)
-	if isRefused && committed {
+	if isRefused && !c.uncertain && committed {
 		t.Fatalf("a %s of %v was applied, but has returned: %v", c.kind, c.writes, c.err)
 	}
 	// Updates can share a commit, which has only the last one.

@@ -24,10 +24,11 @@ type indexClient struct {
 
 // An indexCall is a call, or the last run of a transaction's function.
 type indexCall struct {
-	kind     string
-	program  program
-	from, to uint64 // it has seen the state at one of these indexes of the log, or between them
-	err      error
+	kind      string
+	program   program
+	from, to  uint64 // it has seen the state at one of these indexes of the log, or between them
+	err       error
+	uncertain bool
 
 	before []lookup // its writes
 	writes []write
@@ -81,7 +82,9 @@ func (c *indexClient) perform(kind string, n *node, f func(context.Context, *nod
 	if kind == "local" {
 		call.from = n.atLeast.Load()
 	}
+	began := time.Now()
 	call.err = f(ctx, n, &call)
+	call.uncertain = c.cluster.isUncertain(began, call.err)
 	call.to = c.cluster.log.committed.Load()
 	if !isExpected(call.err) {
 		c.t.Errorf("%s: %v", kind, call.err)
