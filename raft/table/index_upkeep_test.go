@@ -297,7 +297,7 @@ func TestBuildDoesNotDelayAStopWithoutMajority(t *testing.T) {
 		f.kill("c")
 		time.Sleep(20 * time.Second)
 		start := time.Now()
-		_ = a.node.Shutdown(f.ctx) // it may report that nobody can take over
+		_ = a.node.Shutdown(f.ctx) // the node may report that no voter can take over
 		require.Less(f.T(), time.Since(start), time.Second)
 	})
 }
