@@ -1,10 +1,14 @@
 package raftguard
 
 import (
+	"errors"
 	"slices"
 	"sync"
 	"time"
 )
+
+// ErrStale is table.ErrStale. Its causes can reach all nodes at once, so it stops no server.
+var ErrStale = errors.New("table: the watch may be behind")
 
 // A StaleTask is a task of a server that keeps returning ErrStale.
 type StaleTask struct {

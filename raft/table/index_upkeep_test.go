@@ -13,13 +13,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/raftguard"
+	"github.com/parley-go/parley/internal/machinehooks"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/table"
 	"github.com/parley-go/parley/transport/sim"
 )
 
-func (p *program) checkReady() error { return raftguard.HooksOf(p.db.StateMachine()).CheckReady() }
+func (p *program) checkReady() error { return machinehooks.Of(p.db.StateMachine()).CheckReady() }
 
 // entriesDuring returns how many entries the log gets in a time.
 func (f *fleet) entriesDuring(name string, d time.Duration) uint64 {
@@ -49,9 +49,9 @@ func TestFirstIndexWaitsForTheUpgradeOfAllMembers(t *testing.T) {
 	withVersions(t, 1, 1, 1, func(f *fleet) {
 		var upgraded atomic.Bool
 		f.prepare = func(p *program) {
-			hooks := raftguard.HooksOf(p.db.StateMachine())
+			hooks := machinehooks.Of(p.db.StateMachine())
 			start := hooks.Started
-			hooks.Started = func(node raftguard.Node) {
+			hooks.Started = func(node machinehooks.Node) {
 				check := node.CheckLevel
 				node.CheckLevel = func(ctx context.Context, level uint64) error {
 					if level > levelOfRelease19 && !upgraded.Load() {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/raftguard"
+	"github.com/parley-go/parley/internal/machinehooks"
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/table"
@@ -65,7 +65,7 @@ func (c *cluster) start(i int, transport *sim.Transport, p program) {
 	var err error
 	n.raft, err = raft.Start(raft.Config{
 		Transport: transport, Storage: c.storages[i], Voters: names, Logger: quiet, SnapshotEntries: 150, KeepEntries: 10,
-		StateMachine: tap{machine, raftguard.CompanionOf(machine), c, n},
+		StateMachine: tap{machine, machinehooks.CompanionOf(machine), c, n},
 	})
 	require.NoError(c.world.T(), err)
 	c.nodes[i].Store(n)
@@ -129,7 +129,7 @@ func (c *cluster) setDelay(delay sim.Delay) {
 // A tap passes all calls on to the state machine of a DB, and copies the commands to the log of the cluster.
 type tap struct {
 	raft.StateMachine
-	raftguard.Companion
+	machinehooks.Companion
 	cluster *cluster
 	node    *node
 }

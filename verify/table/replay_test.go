@@ -11,7 +11,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/parley-go/parley/internal/raftguard"
+	"github.com/parley-go/parley/internal/machinehooks"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/table"
 	"github.com/parley-go/parley/transport/sim"
@@ -90,7 +90,7 @@ func (l *timeline) between(from, to uint64) []moment {
 // A deafMachine ignores the commands of its node, so that its DB changes only by a replay.
 type deafMachine struct {
 	raft.StateMachine
-	raftguard.Companion
+	machinehooks.Companion
 }
 
 func (deafMachine) Apply([]raft.Command) error { return nil }
@@ -102,7 +102,7 @@ func replay(w *sim.World, commands []loggedCommand) *timeline {
 	machine := db.StateMachine()
 	witness, err := raft.Start(raft.Config{
 		Transport: w.Join("witness"), Storage: raft.NewMemoryStorage(), Voters: []string{"witness"}, Logger: quiet,
-		StateMachine: deafMachine{machine, raftguard.CompanionOf(machine)}, DisableSnapshots: true,
+		StateMachine: deafMachine{machine, machinehooks.CompanionOf(machine)}, DisableSnapshots: true,
 	})
 	require.NoError(t, err)
 	defer witness.Close()
