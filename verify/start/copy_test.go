@@ -1,6 +1,7 @@
 package start
 
 import (
+	"bytes"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -13,12 +14,13 @@ import (
 func TestProgramOfTheReadmeRuns(t *testing.T) {
 	page, err := os.ReadFile("../../README.md")
 	require.NoError(t, err)
-	blocks := regexp.MustCompile("(?s)```go\n(package main.*?)```.*?```sh\n(.*?)```").FindSubmatch(page)
-	require.NotNil(t, blocks)
+	program := regexp.MustCompile("(?s)## Use one package.*?```go\n(package main.*?)```").FindSubmatch(page)
+	require.NotNil(t, program)
+	setUp := bytes.Join(regexp.MustCompile(`(?m)^go mod .*\n`).FindAll(page, -1), nil)
 
 	dir := folderBesideClone(t)
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "main.go"), blocks[1], 0o600))
-	output, err := shell(t, dir, string(blocks[2]))
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "main.go"), program[1], 0o600))
+	output, err := shell(t, dir, string(setUp)+"go run .")
 	require.NoError(t, err, output)
 	require.Contains(t, output, "3 hello <nil>")
 }
