@@ -73,3 +73,32 @@ func TestFollowerThatRestartsUnderLoadNeedsOneSnapshot(t *testing.T) {
 		})
 	}
 }
+
+// The log of a large table can be several times MaxUnapplied.
+func TestGroupRestartsWithALogAboveMaxUnapplied(t *testing.T) {
+	runLoaded(t, noFaults, func(t *testing.T, g *loadedGroup) {
+		const commands, size = 12, 256 << 10
+		g.config.MaxCommand = size
+		g.config.MaxUnapplied = 2 * size
+		g.startGroup()
+		for range commands {
+			_, err := g.nodes[g.leader()].node.Propose(g.ctx, make([]byte, size))
+			require.NoError(t, err)
+		}
+		for _, name := range abc {
+			g.crash(name)
+		}
+
+		g.configure = func(_ string, s *slowNode) { s.apply.takes = 2 * g.config.Election }
+		for _, name := range abc {
+			g.start(name)
+		}
+		for _, name := range abc {
+			node := g.nodes[name].node
+			require.NoError(t, node.Ready(g.within(time.Minute)))
+			require.GreaterOrEqual(t, g.nodes[name].count.Load(), uint64(commands))
+			_, err := node.Propose(g.within(time.Minute), nil)
+			require.NoError(t, err)
+		}
+	})
+}

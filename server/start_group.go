@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/parley-go/parley/internal/machinehooks"
 	"github.com/parley-go/parley/internal/raftguard"
 	"github.com/parley-go/parley/internal/validate"
 	"github.com/parley-go/parley/raft"
@@ -30,9 +31,10 @@ const (
 // them out after the first start of the group, so that it cannot begin again while all its copies are down.
 //
 // The sizes suit many groups: the files of the log have 1 MiB, and KeepEntries is 1,000 by default, as far
-// as these entries fit into 8 MiB. Unless the state machine is a raft.DurableStateMachine, SnapshotEntries
-// is 10,000 by default, and SnapshotBytes 8 MiB. Raise both if the state is much larger. A durable machine
-// has the defaults of package raft, so plan at least 72 MiB of memory for its log, or set SnapshotBytes.
+// as these entries fit into 8 MiB. SnapshotEntries is 10,000 by default, and SnapshotBytes 8 MiB. Raise both
+// if the state is much larger. Two kinds of state machines have the defaults of package raft instead, with
+// which the log follows the size of the state: that of raft/table, and a raft.DurableStateMachine. For the
+// latter, plan at least 72 MiB of memory for its log, or set SnapshotBytes.
 //
 // Closing the node closes its log, and so does closing the server. The files stay, and keep the group from
 // beginning again on other nodes. To reuse the name for a new group, remove them on all nodes.
@@ -64,7 +66,7 @@ func (s *Server) StartGroup(config raft.Config) (*raft.Node, error) {
 		return nil, err
 	}
 	_, durable := config.StateMachine.(raft.DurableStateMachine)
-	if !durable {
+	if !durable && !machinehooks.HasProportionalSnapshots(config.StateMachine) {
 		config.SnapshotEntries = cmp.Or(config.SnapshotEntries, groupSnapshotEntries)
 		config.SnapshotBytes = cmp.Or(config.SnapshotBytes, groupSnapshotBytes)
 	}
