@@ -12,7 +12,7 @@ import (
 )
 
 // foldersThatSync have benchmarks that wait for the disk.
-var foldersThatSync = []string{"kv", "network", "pubsub", "quorum", "raft", "table"}
+var foldersThatSync = []string{"indexes", "kv", "network", "pubsub", "quorum", "raft", "table"}
 
 // syncTimes has the time of a bare sync at several moments, in nanoseconds.
 type syncTimes []float64
