@@ -64,8 +64,8 @@ func hookLogConfig() pubsub.LogConfig {
 	return pubsub.LogConfig{MaxAge: 7 * 24 * time.Hour, MaxDeadLetterAge: 72 * time.Hour}
 }
 
-// queueHook stores an event for one receiver, and is safe to repeat. The ID has the receiver, because one
-// event can go to several.
+// queueHook stores an event for one receiver, and is safe to repeat for 10 minutes. The ID has the receiver,
+// because one event can go to several. It can have 256 bytes.
 func queueHook(ctx context.Context, log pubsub.Broker, receiver, event string, body []byte) error {
 	_, err := log.Append(ctx, "hooks", receiver, body, pubsub.ID(receiver+"/"+event))
 	return err

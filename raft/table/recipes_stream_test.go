@@ -44,6 +44,8 @@ func authorize(w http.ResponseWriter, r *http.Request) (shop string, ok bool) {
 	return shop, ok
 }
 
+// follow calls apply for each event of a stream from ServeWatch. It resumes after any failure or silence,
+// until the context of the request ends. The client must have no Timeout.
 func follow[V any](client *http.Client, request *http.Request, apply func(table.Event[V])) {
 	request = request.Clone(request.Context()) // its header will keep the cursor
 	request.Close = true                       // or HTTP/2 would use a dead connection again
@@ -86,9 +88,9 @@ func readStream[V any](client *http.Client, request *http.Request, apply func(ta
 }
 
 func TestRecipeOfTheGoClientHasAtMost40Lines(t *testing.T) {
-	page, err := os.ReadFile("../../docs/tables.md")
+	source, err := os.ReadFile("recipes_stream_test.go")
 	require.NoError(t, err)
-	code := regexp.MustCompile("(?s)func follow.*?```").Find(page)
+	code := regexp.MustCompile(`(?s)\nfunc follow.*?\nfunc readStream.*?\n}`).Find(source)
 	require.NotEmpty(t, code)
 	require.LessOrEqual(t, bytes.Count(code, []byte("\n")), 40)
 }
