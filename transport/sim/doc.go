@@ -64,10 +64,25 @@
 // default. It does not decide what Go leaves unspecified, such as the order of goroutines that wake at
 // the same instant. [docs/simulation.md] lists these exceptions, and how to avoid them.
 //
+// # Where the simulation is kinder than reality
+//
+//   - Work takes no virtual time, so a simulation hides an overloaded processor, such as a backlog that never
+//     drains because each waiting call makes the others cost more.
+//   - A crash always resets the node's connections, and a dial to its port or to its old IP address fails at
+//     once. A real machine that loses power is silent, so its peers wait for their timeouts. To test that,
+//     call [World.Partition] before [World.Crash].
+//   - A process never freezes. [World.Pause] stops only its network.
+//   - While a link is cut in one direction, an open connection still carries up to 256 KiB in the other. Real
+//     TCP stops earlier, because it gets no acknowledgements.
+//   - Send limits the number of waiting messages, but not their bytes.
+//   - With the default links, answers arrive together and always in time. Set Config.Uneven, and keep the
+//     load running while a node catches up.
+//   - A crash loses writes that were not synced, but it seldom leaves a sector half written.
+//
 // # What to know
 //
 // A goroutine cannot be killed. Everything that a node runs should stop with
-// [Transport.Context], so that a crash stops it. CPU work takes no virtual time. Package os
+// [Transport.Context], so that a crash stops it. Package os
 // uses the real disk, as bolt and Pebble do, and time.Now is the same on all nodes.
 //
 // Virtual time stands still while a goroutine waits for a sync.Mutex. So a test hangs if it calls a
