@@ -12,9 +12,9 @@ import (
 )
 
 func TestBatchChangesNoPublishedNodeAndNoResult(t *testing.T) {
-	sim.Seeds(t, 3, func(t *testing.T, seed uint64) {
+	sim.Seeds(t, 6, func(t *testing.T, seed uint64) {
 		r, index := rand.New(rand.NewPCG(seed, 0)), uint64(0)
-		batched, single := newMachine(), newMachine()
+		batched, single := drawMachine(r), drawMachine(r)
 		for range 20 {
 			batch := make([]raft.Command, 1+r.IntN(40))
 			var want []raft.Command
@@ -28,14 +28,12 @@ func TestBatchChangesNoPublishedNodeAndNoResult(t *testing.T) {
 			require.NoError(t, batched.Apply(batch))
 			require.Equal(t, want, batch)
 			require.Equal(t, snapshotOf(t, single), snapshotOf(t, batched))
-			_, err := batched.db.view.Load().rows.audit()
-			require.NoError(t, err)
+			require.NoError(t, batched.db.view.Load().rows.audit())
 
 			var after bytes.Buffer
 			require.NoError(t, published.write(&after))
 			require.Equal(t, before, after.Bytes())
-			_, err = published.rows.audit()
-			require.NoError(t, err)
+			require.NoError(t, published.rows.audit())
 		}
 	})
 }

@@ -15,9 +15,9 @@ func TestHistoryFreesWhatItDropsAndKeepsTheRest(t *testing.T) {
 	value := strings.Repeat("v", 1<<20-rowOverhead)
 	var rows []weak.Pointer[row]
 	for i := range 200 {
-		r := &row{value: value}
-		rows = append(rows, weak.Make(r))
-		h.remember(commit{changes: []*row{r}})
+		changes := []row{{value: value}}
+		rows = append(rows, weak.Make(&changes[0]))
+		h.remember(commit{changes: changes})
 		require.Len(t, h.commits, min(i+1, 16))
 	}
 	runtime.GC()

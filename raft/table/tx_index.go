@@ -6,10 +6,10 @@ import "slices"
 
 // readIndex is read for a span of entries. The commit also depends on the definition, which a drop changes.
 func (tx *Tx) readIndex(db *DB, ix *index, s span) (*tree, error) {
-	if _, err := tx.read(db, only(ix.definitionKey())); err != nil {
+	if err := tx.dependOn(db, only(ix.definitionKey())); err != nil {
 		return nil, err
 	}
-	if _, err := tx.read(db, s); err != nil {
+	if err := tx.dependOn(db, s); err != nil {
 		return nil, err
 	}
 	tx.mu.Lock()
@@ -23,7 +23,7 @@ func (tx *Tx) readIndex(db *DB, ix *index, s span) (*tree, error) {
 	}
 	for _, r := range tx.unindexed {
 		tx.indexed.reindex(r, 0, allShared)
-		tx.indexed.set(r, allShared)
+		tx.indexed.edit(allShared, *r)
 	}
 	tx.unindexed = nil
 	return tx.indexed.rows, nil
@@ -32,8 +32,8 @@ func (tx *Tx) readIndex(db *DB, ix *index, s span) (*tree, error) {
 // giveFound is give for a row that an entry has led to. The entry does not change with the other fields, so the
 // row is a read of its own, unless the transaction has made it. Tx.read would not do: a Scan yields the
 // rows as they were at its start, also if its loop has written their keys since.
-func (tx *Tx) giveFound(r *row) error {
-	if err := tx.give(r); err != nil {
+func (tx *Tx) giveFound(r row) error {
+	if err := tx.give(r.key); err != nil {
 		return err
 	}
 	tx.mu.Lock()
