@@ -15,6 +15,8 @@ var plantedLeafBugs = []mutant.Bug{
 	{Test: "TestLeavesGrowWithTheDB", Name: "21 a small DB copies large leaves", File: "leaf.go", Old: "s.rows.all().bytes/fewLeaves", New: "leafBytes"},
 	{Test: "TestWriteCopiesNoLargeNeighbour", Name: "21 a write copies a large neighbour", File: "tree_edit.go", Old: "return l.count == 1 &&", New: "return false &&"},
 	{Test: "TestNeighboursCopyTheirLeafOnce", Name: "21 each write copies its leaf", File: "tree_edit.go", Old: "n = countNeighbours(writes, next, limit)", New: "n = 1"},
+	{Test: "TestTransactionCopiesNoLeafUntilItReadsASpan", Name: "21 a span lacks the writes of its transaction", File: "tx.go", Old: "\ttx.unread = append(tx.unread, r.key)\n", New: ""},
+	{Test: "TestTransactionCopiesNoLeafUntilItReadsASpan", Name: "21 a transaction gets a row that it has deleted", File: "tx.go", Old: "case w.deleted:", New: "case false:"},
 	{Test: "TestLaterWriteOfACommandSeesAnEarlierOne", Name: "21 a write overlooks one that waits", File: "state.go", Old: "w.key <= c.writes[i-1].key", New: "w.key < c.writes[i-1].key"},
 	{Test: "TestRestoreKeepsTheLeavesThatHaveNotChanged", Name: "22 a snapshot shares no leaf", File: "snapshot.go", Old: "packer{old: old}", New: "packer{}"},
 	{Test: "TestRestoreKeepsTheLeavesThatHaveNotChanged", Name: "22 a snapshot shares a leaf that has changed", File: "snapshot_packer.go", Old: "l.data != string(p.data)", New: "len(l.data) != len(p.data)"},

@@ -124,6 +124,30 @@ func TestNeighboursCopyTheirLeafOnce(t *testing.T) {
 	}
 }
 
+func TestTransactionCopiesNoLeafUntilItReadsASpan(t *testing.T) {
+	m := packedMachine()
+	m.apply(t, command{writes: numberedRows(100)})
+	v := m.db.view.Load()
+	_, _, err := m.db.attempt(1, &v.state, func(tx *Tx) error {
+		rows := Of[[]byte](m.db, "t").In(tx)
+		require.NoError(t, rows.Put("new", []byte("value")))
+		require.NoError(t, rows.Delete("00000001"))
+		require.NoError(t, rows.Delete("00000002"))
+		added, err := rows.Get("new")
+		require.NoError(t, err)
+		require.Equal(t, "value", string(added.Value))
+		_, err = rows.Get("00000001")
+		require.ErrorIs(t, err, ErrNotFound)
+		require.Same(t, v.rows, tx.rows)
+
+		count, err := rows.Count("")
+		require.Equal(t, 99, count)
+		return err
+	})
+	require.NoError(t, err)
+	require.Equal(t, 100, v.rows.count)
+}
+
 // No transaction writes a key twice, but the format allows it.
 func TestLaterWriteOfACommandSeesAnEarlierOne(t *testing.T) {
 	m, written := packedMachine(), numberedRows(1)[0]

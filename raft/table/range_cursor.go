@@ -22,10 +22,10 @@ func (r Range[V]) root() string {
 }
 
 func (r Range[V]) cursor(key string) string {
-	var room [128]byte
+	var room, text [128]byte
 	b := binary.BigEndian.AppendUint32(room[:0], uint32(xxhash.Sum64String(key)))
 	b = append(b, key[len(r.root()):]...)
-	return base64.RawURLEncoding.EncodeToString(b)
+	return string(base64.RawURLEncoding.AppendEncode(text[:0], b))
 }
 
 func (r Range[V]) parseCursor(cursor string) (key string, _ error) {

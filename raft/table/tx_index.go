@@ -22,7 +22,7 @@ func (tx *Tx) readIndex(db *DB, ix *index, s span) (*tree, error) {
 		return nil, notBuiltError(ix)
 	}
 	for _, r := range tx.unindexed {
-		tx.indexed.reindex(r, 0, allShared)
+		tx.indexed.reindex(r)
 		tx.indexed.edit(allShared, *r)
 	}
 	tx.unindexed = nil
@@ -33,13 +33,16 @@ func (tx *Tx) readIndex(db *DB, ix *index, s span) (*tree, error) {
 // row is a read of its own, unless the transaction has made it. Tx.read would not do: a Scan yields the
 // rows as they were at its start, also if its loop has written their keys since.
 func (tx *Tx) giveFound(r row) error {
+	if tx.readOnly {
+		return nil
+	}
 	if err := tx.give(r.key); err != nil {
 		return err
 	}
 	tx.mu.Lock()
 	defer tx.mu.Unlock()
 	isOwnWrite := r.revision == revision{id: tx.id}
-	if !tx.readOnly && !tx.ended && !isOwnWrite {
+	if !tx.ended && !isOwnWrite {
 		s := only(r.key)
 		set(&tx.reads, s, tx.reads[s]+1)
 	}
