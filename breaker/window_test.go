@@ -1,6 +1,7 @@
 package breaker_test
 
 import (
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -38,6 +39,31 @@ func TestCallWindowCountsConcurrentCalls(t *testing.T) {
 	callConcurrently(t, b)
 	do(t, b, 64, succeed)
 	require.Equal(t, breaker.Stats{Generation: 1, Successes: 14_064, Failures: 6000, WindowCalls: 64}, b.Stats())
+}
+
+// Successes skip a full window of successes. That must hide no slow call, and keep no failure in it.
+func TestCallWindowCountsExactlyAroundRunsOfSuccesses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const size = 10
+		b := newBreaker(t, breaker.Config{WindowCalls: size, SlowAfter: time.Second})
+		successes := strings.Repeat(".", 2*size+3)
+		calls := successes + "f" + successes + "s" + successes + "s..f" + successes
+		for i, kind := range calls {
+			switch kind {
+			case 'f':
+				do(t, b, 1, fail)
+			case 's':
+				do(t, b, 1, sleeping(2*time.Second))
+			default:
+				do(t, b, 1, succeed)
+			}
+			recent := calls[max(0, i+1-size) : i+1]
+			s := b.Stats()
+			require.Equal(t, len(recent), s.WindowCalls, recent)
+			require.Equal(t, strings.Count(recent, "f"), s.WindowFailures, recent)
+			require.Equal(t, strings.Count(recent, "s"), s.WindowSlow, recent)
+		}
+	})
 }
 
 func TestTimeWindowCountsConcurrentCalls(t *testing.T) {
