@@ -50,7 +50,7 @@ func connectWithHello(t *testing.T, node *Transport, encoded []byte) *rawPeer {
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	p := &rawPeer{t: t, conn: conn}
-	p.frames = frameReader{source: conn, checksums: true, maxBody: largestMaxMessage, pool: &bufferPool{}, memory: unlimitedMemory(), buffer: make([]byte, 64<<10)}
+	p.frames = frameReader{source: conn, checksums: true, maxBody: largestMaxMessage, pool: &bufferPool{}, memory: unlimitedMemory(), buffer: make([]byte, 64<<10), maxBuffer: 64 << 10}
 	p.write(encoded)
 	p.hello, err = readHello(conn)
 	require.NoError(t, err)
@@ -64,7 +64,7 @@ func acceptRaw(t *testing.T, listener net.Listener) *rawPeer {
 	require.NoError(t, err)
 	t.Cleanup(func() { conn.Close() })
 	p := &rawPeer{t: t, conn: conn}
-	p.frames = frameReader{source: conn, checksums: true, maxBody: largestMaxMessage, pool: &bufferPool{}, memory: unlimitedMemory(), buffer: make([]byte, 64<<10)}
+	p.frames = frameReader{source: conn, checksums: true, maxBody: largestMaxMessage, pool: &bufferPool{}, memory: unlimitedMemory(), buffer: make([]byte, 64<<10), maxBuffer: 64 << 10}
 	p.hello, err = readHello(conn)
 	require.NoError(t, err)
 	p.write(appendHello(nil, &hello{name: "peer", keepAlive: time.Hour}))
