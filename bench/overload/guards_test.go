@@ -21,27 +21,22 @@ import (
 // context. failsafe-go has a parameter for that.
 func BenchmarkRateLimit(b *testing.B) {
 	compare(b, 10*workers,
-		column{"parley", []guard{parleyLimit(0)}},
-		column{"parley-tuned", withEachWait(parleyLimit)},
-		column{"x-time", []guard{xTimeLimit(0)}},
-		column{"x-time-tuned", withEachWait(xTimeLimit)},
-		column{"failsafe", []guard{failsafeLimit(0)}},
-		column{"failsafe-tuned", withEachWait(failsafeLimit)},
+		column{"parley", parleyLimit(0), withEachWait(parleyLimit)},
+		column{"x-time", xTimeLimit(0), withEachWait(xTimeLimit)},
+		column{"failsafe", failsafeLimit(0), withEachWait(failsafeLimit)},
 	)
 }
 
 // BenchmarkBulkhead lets as many calls run as the service has workers. The tuned Bulkhead of Parley has a
-// queue that drains in the longest wait, and parley-long-queue has one of 10,000 calls. The tuned semaphore
-// of x/sync gets a shorter context. The default of failsafe-go is its AcquirePermit, which waits.
+// queue that drains in the longest wait, and parley-long-queue has one of 10,000 calls, which is like
+// the unlimited wait of the peers' defaults. The tuned semaphore of x/sync gets a shorter context. The
+// default of failsafe-go is its AcquirePermit, which waits.
 func BenchmarkBulkhead(b *testing.B) {
 	compare(b, workers,
-		column{"parley", []guard{parleyBulkhead(0)}},
-		column{"parley-tuned", withEachWait(parleyBulkhead)},
-		column{"parley-long-queue", []guard{parleyBulkhead(100 * time.Second)}},
-		column{"x-sync", []guard{xSyncSemaphore(0)}},
-		column{"x-sync-tuned", withEachWait(xSyncSemaphore)},
-		column{"failsafe", []guard{failsafeBulkhead(0)}},
-		column{"failsafe-tuned", withEachWait(failsafeBulkhead)},
+		column{"parley", parleyBulkhead(0), withEachWait(parleyBulkhead)},
+		column{"parley-long-queue", parleyBulkhead(100 * time.Second), nil},
+		column{"x-sync", xSyncSemaphore(0), withEachWait(xSyncSemaphore)},
+		column{"failsafe", failsafeBulkhead(0), withEachWait(failsafeBulkhead)},
 	)
 }
 
@@ -53,11 +48,9 @@ func BenchmarkAdaptive(b *testing.B) {
 		return usual().WithRecentWindow(100*time.Millisecond, 30*time.Second, 20)
 	}
 	compare(b, workers,
-		column{"parley", []guard{parleyAdaptive(0)}},
-		column{"parley-tuned", withEachWait(parleyAdaptive)},
-		column{"failsafe", []guard{failsafeAdaptive(usual, 0)}},
-		column{"failsafe-tuned", slices.Concat(failsafeAdaptives(usual), failsafeAdaptives(quick))},
-		column{"service/without=a guard", []guard{func(service call) call { return service }}},
+		column{"parley", parleyAdaptive(0), withEachWait(parleyAdaptive)},
+		column{"failsafe", failsafeAdaptive(usual, 0), slices.Concat(failsafeAdaptives(usual), failsafeAdaptives(quick))},
+		column{"service/without=a guard", func(service call) call { return service }, nil},
 	)
 }
 
