@@ -24,7 +24,7 @@ var headlines = []headline{
 	{"Server.Propose: 70 ms apart, 1,024 callers on a follower", "etcd", "network", "ServerPropose", "rtt=70ms, callers=1024, on=follower | commands/s"},
 	{"gossip: detect a crash, 64 simulated nodes", "memberlist", "gossip", "OneCrashes", "nodes=64, limit=120s | s"},
 	{"ring: find the owner among 100 nodes", "five libraries", "ring", "Owner", "nodes=100 | time"},
-	{"pubsub: consume from a Log over TCP, 64 handlers", "NATS JetStream, with each result confirmed", "pubsub", "Consume", "messages=50000, handlers=64, via=TCP | messages/s"},
+	{"pubsub: consume in process, one handler, sync delayed", "NATS JetStream, with each result confirmed", "pubsub", "ConsumeWithSyncDelay", "messages=50000, handlers=1, via=memory | messages/s"},
 	{"breaker without a window: a success, one goroutine", "gobreaker, failsafe-go", "breaker", "ClosedSuccess", "condition=consecutive, goroutines=1 | time"},
 	{"ratelimit: Allow, one goroutine", "five libraries", "ratelimit", "Allowed", "goroutines=1 | time"},
 	{"retry: a call that succeeds", "four libraries, with a context for each call", "retry", "Succeeds", "goroutines=1 | time"},
@@ -34,11 +34,9 @@ var headlines = []headline{
 	{"gossip: idle traffic, 64 simulated nodes", "memberlist", "gossip", "Quiet", "nodes=64 | bytes-per-second"},
 	{"gossip: idle goroutines, 64 simulated nodes", "memberlist", "gossip", "Quiet", "nodes=64 | goroutines"},
 	{"gossip: idle traffic on real TCP, 250 ms apart", "memberlist", "network", "Membership", "rtt=250ms | bytes-per-second"},
-	{"transport/tcp: idle traffic after a large call", "gRPC with a ping every 10 s", "network", "Calls", "rtt=2ms | idle-bytes-per-second"},
-	{"cache: many misses, with a load that costs nothing", "otter, groupcache", "cache", "Misses", "keys=loop, load=0s | time"},
-	{"pubsub: consume from a Log over TCP, one handler", "NATS JetStream, with each result confirmed", "pubsub", "Consume", "messages=1000, handlers=1, via=TCP | messages/s"},
-	{"pubsub/kafka: processor time, empty handlers", "franz-go with a goroutine for each partition", "kafka", "EmptyHandlers", "handler=empty | cpu-µs/record"},
+	{"transport/tcp: the first large call, 70 ms apart", "gRPC", "network", "Calls", "rtt=70ms | first-large-call"},
 	{"server: peak memory, commands of 1 KiB", "hashicorp/raft, etcd", "memory", "Peak", "command=1KiB | running-MiB"},
+	{"server: peak memory, commands of 16 KiB", "hashicorp/raft, etcd", "memory", "Peak", "command=16KiB | running-MiB"},
 	{"ratelimit: p99 latency at twice the limit", "libraries whose wait is tuned", "overload", "RateLimit", "load=2 | p99"},
 }
 
@@ -48,9 +46,7 @@ type headlineLead struct{ setting, text string }
 // leads returns the leads of the row, beginning with that of the default. It returns none if the sections do not
 // have the row.
 func (h headline) leads(sections map[string]string) (leads []headlineLead) {
-	_, table, _ := strings.Cut(sections[h.section], "## "+h.table+"\n")
-	table, _, _ = strings.Cut(table, "##")
-	titles, cells := cellsAfter(table, " | unit"), cellsAfter(table, " "+h.row)
+	titles, cells := h.cells(sections)
 	for i, title := range titles {
 		setting, isLead := strings.CutPrefix(title, "lead")
 		if isLead && i < len(cells) && cells[i] != "" {
@@ -58,6 +54,13 @@ func (h headline) leads(sections map[string]string) (leads []headlineLead) {
 		}
 	}
 	return leads
+}
+
+// cells returns the titles of the columns behind the unit, and the cells of the row in them.
+func (h headline) cells(sections map[string]string) (titles, cells []string) {
+	_, table, _ := strings.Cut(sections[h.section], "## "+h.table+"\n")
+	table, _, _ = strings.Cut(table, "##")
+	return cellsAfter(table, " | unit"), cellsAfter(table, " "+h.row)
 }
 
 // cellsAfter returns the other cells of the line of a table that has this beginning.

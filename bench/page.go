@@ -113,6 +113,7 @@ func overviewOf(sections map[string]string) string {
 	var page strings.Builder
 	page.WriteString(head)
 	fmt.Fprintf(&page, "![The leads of the following table as bars](%s)\n\n%s\n", chartFile, headlineTable(sections))
+	fmt.Fprintln(&page, weakerTable(sections))
 	var links []string
 	for _, name := range slices.Sorted(maps.Keys(sections)) {
 		links = append(links, fmt.Sprintf("[%s](%s)", name, sectionFile(name)))

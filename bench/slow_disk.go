@@ -11,14 +11,15 @@ const slowDiskSection = "slow-disk"
 
 const slowDiskMethod = `This section repeats rows of [kv](kv.md), [raft](raft.md) and [pubsub](pubsub.md) with syncs as slow as those of a rented network disk. It needs Linux and strace, which adds 2 ms to each fsync and fdatasync of all implementations. The time of a bare sync below is without that delay. Syncs still run in parallel, and nothing limits the writes per second. The processor times leave out strace.
 
-Two tables have shorter runs here, which include no snapshot. A run of Put lasts 4 s, and one of ProposeOnDisk has 15,000 commands. In Consume, JetStream does not wait for the disk.
+Two tables have shorter runs here, which include no snapshot. A run of Put lasts 4 s, and one of ProposeOnDisk has 15,000 commands. In Consume, JetStream does not wait for the disk, and in ConsumeWithSyncDelay neither does Parley.
 `
 
 var slowDiskParts = []part{
 	{"kv", `^BenchmarkPut$/^clients=64$/^impl=(parley|etcd)$`},
 	{"raft", `^BenchmarkProposeOnDisk$/^size=16$/^callers=64$`},
 	{"pubsub", `^BenchmarkAppend$/^callers=64$`},
-	{"pubsub", `^BenchmarkConsume$/./^handlers=64$/./^impl=|^BenchmarkConsume$/./^handlers=1$/^via=memory$`},
+	{"pubsub", `^BenchmarkConsume$/./^handlers=64$|^BenchmarkConsume$/./^handlers=1$/^via=memory$`},
+	{"pubsub", `^BenchmarkConsumeWithSyncDelay$/./^handlers=1$`},
 }
 
 // delaySyncs starts a program whose syncs return 2 ms late, like those of its children.

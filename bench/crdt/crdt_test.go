@@ -193,7 +193,7 @@ func runWithSets(b *testing.B, f func(b *testing.B, s benchmarkSet, next func() 
 		ours, textbook, plain := crdt.NewORSet[string](replicaName(1)), newTagSet(replicaName(1)), map[string]uint64{}
 		return []benchmarkSet{
 			{"parley", func(e string) { ours.Add(e) }, func(e string) { ours.Remove(e) }},
-			{"textbook", textbook.add, textbook.remove},
+			{"textbook/without=deltas", textbook.add, textbook.remove},
 			{"map/without=replication", func(e string) { plain[e]++ }, func(e string) { delete(plain, e) }},
 		}
 	}
@@ -223,7 +223,8 @@ func BenchmarkSetRemoveAndAdd(b *testing.B) {
 	})
 }
 
-// Add an element that is already in the set.
+// Add an element that is already in the set. Parley also returns a delta. The textbook set has none, and
+// would send its full state.
 func BenchmarkSetAddAgain(b *testing.B) {
 	runWithSets(b, func(b *testing.B, s benchmarkSet, next func() string) {
 		for b.Loop() {

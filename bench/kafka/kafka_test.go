@@ -10,14 +10,16 @@
 //   - workers passes the records of a poll loop to 64 goroutines. It keeps no order, and a crash
 //     can lose records.
 //
-// The last two mark their records, and franz-go commits the marks every 5 s. per-partition counts
-// for the lead, because it keeps the order and loses nothing. But after a crash it repeats the
-// records of up to 5 s, while Parley repeats at most one record of each key.
+// The last two mark their records, and franz-go commits the marks every 5 s. per-partition keeps the
+// order and loses nothing. But after a crash it repeats the records of up to 5 s, while Parley
+// repeats at most one record of each key. It counts for the lead only with slow handlers, where its
+// rare commits can only favour it.
 //
 // The processor time is that of the whole life of a consumer, and includes that of kfake.
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"flag"
@@ -65,6 +67,9 @@ func BenchmarkSlowHandlers(b *testing.B) {
 
 // The handlers do nothing, so this is the price of tracking and committing each key. The topic has
 // 100,000 records. The row of commits measures a start: franz-go ends within its first 5 s, and commits once.
+//
+// The column rounds is franz-go with Parley's bound on repeats. In each round, a goroutine for each partition
+// handles records until a key would come a second time. One commit for all partitions ends the round.
 func BenchmarkEmptyHandlers(b *testing.B) {
 	c := startCluster(b, 100_000)
 	run := func(name string, consume consumer) {
@@ -75,7 +80,8 @@ func BenchmarkEmptyHandlers(b *testing.B) {
 		})
 	}
 	run("parley", consumeWithParley)
-	run("per-partition", consumePerPartition)
+	run("rounds", consumeInRounds)
+	run("per-partition/without=a commit before a key goes on", consumePerPartition)
 	run("workers/without=order and safe commits", consumeWithWorkers)
 }
 
@@ -210,6 +216,60 @@ func consumePerPartition(ctx context.Context, brokers kgo.Opt, topic, group stri
 		})
 	}
 	return ctx.Err()
+}
+
+func consumeInRounds(ctx context.Context, brokers kgo.Opt, topic, group string, handle func()) error {
+	client, err := kgo.NewClient(brokers, kgo.ConsumerGroup(group), kgo.ConsumeTopics(topic), kgo.DisableAutoCommit())
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	var backlogs [partitions][]*kgo.Record
+	for waiting := 0; ctx.Err() == nil; {
+		var pollCtx context.Context // with nil, a poll takes only what has arrived
+		if waiting == 0 {
+			pollCtx = ctx
+		}
+		client.PollFetches(pollCtx).EachPartition(func(p kgo.FetchTopicPartition) {
+			if len(p.Records) > 0 {
+				backlogs[p.Partition] = append(backlogs[p.Partition], p.Records...)
+				waiting += len(p.Records)
+			}
+		})
+		var running sync.WaitGroup
+		var lastRecords []*kgo.Record
+		for i, backlog := range backlogs {
+			count := countUntilAKeyRepeats(backlog)
+			if count == 0 {
+				continue
+			}
+			running.Go(func() {
+				for range count {
+					handle()
+				}
+			})
+			lastRecords = append(lastRecords, backlog[count-1])
+			backlogs[i] = backlog[count:]
+			waiting -= count
+		}
+		running.Wait()
+		if err := client.CommitRecords(ctx, lastRecords...); err != nil {
+			return cmp.Or(ctx.Err(), err)
+		}
+	}
+	return ctx.Err()
+}
+
+// countUntilAKeyRepeats returns how many records at the beginning have different keys.
+func countUntilAKeyRepeats(records []*kgo.Record) int {
+	seen := make(map[string]bool, keys/partitions)
+	for i, r := range records {
+		if seen[string(r.Key)] {
+			return i
+		}
+		seen[string(r.Key)] = true
+	}
+	return len(records)
 }
 
 func consumeWithWorkers(ctx context.Context, brokers kgo.Opt, topic, group string, handle func()) error {

@@ -118,14 +118,16 @@ func BenchmarkRoundRobin(b *testing.B) {
 	})
 }
 
-// BenchmarkRoundRobinPick lets Parley do only the work of gRPC: it picks, and reports nothing.
+// BenchmarkRoundRobinPick only picks, and reports no outcome. Parley still counts the call as in flight,
+// so that Drain and Idle can wait for it. That makes two atomic additions, where gRPC has one. The round
+// robin of gRPC has no setting for such a count.
 func BenchmarkRoundRobinPick(b *testing.B) {
 	run(b, []impl{
 		{"parley", func(b *testing.B, n int) func() {
 			balancer := newBalancer(b, lb.RoundRobin{}, n)
 			return func() { _, _ = balancer.Pick(lb.Request{}) }
 		}},
-		{"grpc", grpcRoundRobin},
+		{"grpc/without=a count of calls in flight", grpcRoundRobin},
 	})
 }
 

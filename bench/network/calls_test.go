@@ -13,6 +13,8 @@ import (
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/keepalive"
 	"google.golang.org/protobuf/types/known/wrapperspb"
+
+	"github.com/parley-go/parley/transport/tcp"
 )
 
 // A caller sends a request from the first host to the second, which responds with 100 bytes.
@@ -32,34 +34,57 @@ func (c caller) call(ctx context.Context, size int) operation {
 // grpcPingInterval is the shortest time between keep-alive pings that a client of gRPC accepts.
 const grpcPingInterval = 10 * time.Second
 
+// firstLargeSize makes Parley open its connection for large bodies.
+const firstLargeSize = 40_000
+
 // BenchmarkCalls compares transport/tcp with gRPC. After a first call, it makes nine calls of 100 bytes
 // and one of 40 kB. The times are in round trips. The least is 1 for a small call, and 2 for the large
 // one because of the slow start of TCP. Parley opens another connection for its first large body.
-//
-// After a pause of 5 s, it counts the idle traffic for a minute. gRPC sends no keep-alive pings by
-// default. Here its client sends one every 10 s, which is the shortest interval that a client accepts.
-// Parley sends one every 1.25 s on each of its two connections, and notices a silent peer within 5 s.
-// The client of gRPC needs up to 30 s, with its default timeout for a ping.
 func BenchmarkCalls(b *testing.B) {
-	// The pause keeps the pings of gRPC away from both ends of the period, so that each run counts six.
-	pause, period := grpcPingInterval/2, time.Minute
-	if testing.Short() {
-		pause, period = time.Second, time.Second
-	}
 	columns := []column[caller]{{"parley", startTCP}, {"grpc", startGRPCWithPings}}
 	table[caller]{2, allLinks, columns, func(c caller, s *site) (figures, error) {
 		const calls = 9
 		var small *outcomes
 		bytes := s.bytesOf(func() { small = inSequence(calls, c.call(b.Context(), smallSize)) })
-		large := inSequence(1, c.call(b.Context(), 40_000))
-		time.Sleep(pause)
+		large := inSequence(1, c.call(b.Context(), firstLargeSize))
 		return figures{
-			"small-call":            small.medianIn(s.Shape().RoundTrip),
-			"first-large-call":      large.medianIn(s.Shape().RoundTrip),
-			"bytes/small-call":      bytes / calls,
-			"idle-bytes-per-second": s.idleBytes(period),
+			"small-call":       small.medianIn(s.Shape().RoundTrip),
+			"first-large-call": large.medianIn(s.Shape().RoundTrip),
+			"bytes/small-call": bytes / calls,
 		}, nil
 	}}.run(b)
+}
+
+// BenchmarkIdle counts the traffic of a minute that begins 5 s after a call of 40 kB. Parley sends a ping
+// every 1.25 s on each of its two connections, and notices a silent peer within 5 s. gRPC sends no
+// keep-alive pings by default. Here its client sends one every 10 s, and needs up to 30 s, with its default
+// timeout for a ping. A client accepts no shorter interval, so no timeout brings it to 5 s.
+func BenchmarkIdle(b *testing.B) {
+	columns := []column[caller]{{"parley", startTCP}, {"grpc/without=noticing silence in 5 s", startGRPCWithPings}}
+	table[caller]{2, allLinks, columns, measureIdle}.run(b)
+}
+
+// BenchmarkIdleWithLongKeepAlive repeats Idle with a tcp.Config.KeepAlive of 30 s, so that both clients
+// notice a silent peer within that time.
+func BenchmarkIdleWithLongKeepAlive(b *testing.B) {
+	startParley := func(t testing.TB, s *site) caller {
+		return startTCPWithConfig(t, s, tcp.Config{KeepAlive: 30 * time.Second})
+	}
+	columns := []column[caller]{{"parley", startParley}, {"grpc", startGRPCWithPings}}
+	table[caller]{2, allLinks, columns, measureIdle}.run(b)
+}
+
+func measureIdle(c caller, s *site) (figures, error) {
+	// The pause keeps the pings of gRPC away from both ends of the period, so that each run counts six.
+	pause, period := grpcPingInterval/2, time.Minute
+	if testing.Short() {
+		pause, period = time.Second, time.Second
+	}
+	if err := c.call(context.Background(), firstLargeSize)(); err != nil {
+		return nil, err
+	}
+	time.Sleep(pause)
+	return figures{"idle-bytes-per-second": s.idleBytes(period)}, nil
 }
 
 // BenchmarkBulkCalls makes calls of 100 kB, from enough callers to fill the link twice during a round trip
@@ -89,10 +114,12 @@ func measureBulk(c caller, s *site) (figures, error) {
 	return figures{"%-of-link": s.percentOfLink(completed*size, period), "small-call-ms": latency}, nil
 }
 
-func startTCP(t testing.TB, s *site) caller {
+func startTCP(t testing.TB, s *site) caller { return startTCPWithConfig(t, s, tcp.Config{}) }
+
+func startTCPWithConfig(t testing.TB, s *site, config tcp.Config) caller {
 	response := randomBytes(smallSize)
-	client := s.transport(t, s.Hosts[0])
-	server := s.transport(t, s.Hosts[1])
+	client := s.transportWithConfig(t, s.Hosts[0], config)
+	server := s.transportWithConfig(t, s.Hosts[1], config)
 	server.Serve("call", func(context.Context, string, []byte) ([]byte, error) { return response, nil })
 	return func(ctx context.Context, request []byte) error {
 		_, err := client.Call(ctx, server.Local(), "call", request)

@@ -90,9 +90,18 @@ func (s *site) mutualTLS(t testing.TB, h *wan.Host) *tls.Config {
 
 // transport starts transport/tcp in this process, with its sockets on a host.
 func (s *site) transport(t testing.TB, h *wan.Host) *tcp.Transport {
+	return s.transportWithConfig(t, h, tcp.Config{})
+}
+
+// transportWithConfig adds the certificate and the network of a host to config.
+func (s *site) transportWithConfig(t testing.TB, h *wan.Host, config tcp.Config) *tcp.Transport {
 	listener, err := h.Listen(peerAddress(h))
 	require.NoError(t, err)
-	node, err := tcp.Listen(h.Name, "", tcp.Config{TLS: s.mutualTLS(t, h), Listener: listener, Dial: h.Dial, Resolve: s.resolve})
+	config.TLS = s.mutualTLS(t, h)
+	config.Listener = listener
+	config.Dial = h.Dial
+	config.Resolve = s.resolve
+	node, err := tcp.Listen(h.Name, "", config)
 	require.NoError(t, err)
 	t.Cleanup(func() { _ = node.Close() })
 	return node

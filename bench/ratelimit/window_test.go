@@ -86,7 +86,7 @@ func newKeyedWindow(b *testing.B) *ratelimit.KeyedWindow[string] {
 
 func newWindowMiddleware(b *testing.B, impl string) http.Handler {
 	next := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusNoContent) })
-	if impl == "httprate" {
+	if impl != "parley" {
 		return httprate.LimitBy(hourlyLimit, time.Hour, func(r *http.Request) (string, error) { return r.Host, nil })(next)
 	}
 	return ratelimit.Middleware(newKeyedWindow(b), func(r *http.Request) string { return r.Host }, next)
@@ -95,12 +95,13 @@ func newWindowMiddleware(b *testing.B, impl string) http.Handler {
 // BenchmarkWindowMiddleware passes allowed requests of known keys through Middleware with a KeyedWindow, and
 // through httprate, without a network. Both set their default header fields. B/key is the memory for each
 // key, of which both keep only a hash. httprate has one counter for each of two periods, and this
-// run fills one. It estimates the window from them, and can allow up to twice the limit in a period.
+// run fills one. It estimates the window from them, and can allow up to twice the limit in a period. It
+// has no setting for a stricter count.
 func BenchmarkWindowMiddleware(b *testing.B) {
 	for _, count := range keyCounts() {
 		keys := userKeys(count)
 		for _, goroutines := range []int{1, max(2, runtime.GOMAXPROCS(0))} {
-			for _, impl := range []string{"parley", "httprate"} {
+			for _, impl := range []string{"parley", "httprate/without=a strict limit"} {
 				before := heapSize()
 				handler := newWindowMiddleware(b, impl)
 				call := newHTTPCaller(handler)
