@@ -21,13 +21,22 @@ import (
 var (
 	released = flag.String("released-replica", "", "the `binary` of these tests, built against a release")
 	serves   = flag.Bool("serve", false, "answer the requests of another process, and run no test")
+
+	servesTable = flag.Bool("serve-table", false, "like -serve, for the requests about a table")
 )
 
 func TestMain(m *testing.M) {
 	flag.Parse()
-	if !*serves {
-		goleak.VerifyTestMain(m)
-	} else if err := serve(); !errors.Is(err, io.EOF) {
+	var err error
+	switch {
+	case *serves:
+		err = serve(apply)
+	case *servesTable:
+		err = serve(new(tableMachine).handle)
+	default:
+		goleak.VerifyTestMain(m) // it ends the process
+	}
+	if !errors.Is(err, io.EOF) {
 		log.Fatal(err)
 	}
 }
@@ -108,14 +117,14 @@ func load(replica string, saved []byte) (*crdt.ORMap[string, register], error) {
 	return m, nil
 }
 
-func serve() error {
+func serve[Request, Result any](handle func(Request) (Result, error)) error {
 	requests, results := gob.NewDecoder(os.Stdin), gob.NewEncoder(os.Stdout)
 	for {
-		var q request
+		var q Request
 		if err := requests.Decode(&q); err != nil {
 			return err
 		}
-		r, err := apply(q)
+		r, err := handle(q)
 		if err != nil {
 			return err
 		}
@@ -134,11 +143,14 @@ func checkout(t *testing.T, q request) result {
 	return r
 }
 
-func startReleased(t *testing.T) release {
+func startReleased(t *testing.T) release { return startServing[request, result](t, "-serve") }
+
+// startServing starts the release with a flag, and returns a function that sends it a request.
+func startServing[Request, Result any](t *testing.T, mode string) func(*testing.T, Request) Result {
 	if *released == "" {
 		t.Skip("needs the flag -released-replica")
 	}
-	process := exec.Command(*released, "-serve")
+	process := exec.Command(*released, mode)
 	process.Stderr = os.Stderr
 	stdin, err := process.StdinPipe()
 	require.NoError(t, err)
@@ -147,7 +159,7 @@ func startReleased(t *testing.T) release {
 	require.NoError(t, process.Start())
 	t.Cleanup(func() { require.NoError(t, errors.Join(stdin.Close(), process.Wait())) })
 	requests, results := gob.NewEncoder(stdin), gob.NewDecoder(stdout)
-	return func(t *testing.T, q request) (r result) {
+	return func(t *testing.T, q Request) (r Result) {
 		require.NoError(t, requests.Encode(q))
 		require.NoError(t, results.Decode(&r))
 		return r
