@@ -15,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/parley-go/parley/internal/machinehooks"
+	"github.com/parley-go/parley/internal/tableleaf"
 	"github.com/parley-go/parley/internal/wait"
 	"github.com/parley-go/parley/raft"
 	"github.com/parley-go/parley/raft/table"
@@ -33,6 +34,7 @@ type cluster struct {
 	nodes    [3]atomic.Pointer[node]
 	storages [3]raft.Storage
 	log      commandLog
+	leaves   *rand.Rand    // draws the size of the leaves for each start of a node
 	stepped  chan struct{} // a node has applied a claim, or a step of a build or a drop
 
 	program, previous program // of the last two deploys
@@ -49,6 +51,7 @@ type node struct {
 
 func startCluster(w *sim.World, faults sim.Faults) *cluster {
 	c := &cluster{world: w, faults: faults, log: commandLog{commands: map[uint64]loggedCommand{}}, stepped: make(chan struct{})}
+	c.leaves = w.Rand("leaves")
 	c.program = drawProgram(w.Rand("first program"))
 	for i, name := range names {
 		c.storages[i] = raft.NewMemoryStorage()
@@ -62,6 +65,7 @@ func (c *cluster) start(i int, transport *sim.Transport, p program) {
 	n.indexes = p.declare(n.db)
 	n.atLeast.Store(c.log.committed.Load()) // Local waits until the node has caught up once
 	machine := n.db.StateMachine()
+	tableleaf.SetBytes(machine, tableleaf.Sizes[c.leaves.IntN(len(tableleaf.Sizes))])
 	var err error
 	n.raft, err = raft.Start(raft.Config{
 		Transport: transport, Storage: c.storages[i], Voters: names, Logger: quiet, SnapshotEntries: 150, KeepEntries: 10,
