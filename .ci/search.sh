@@ -81,7 +81,7 @@ step_long() {
 	go -C examples test -count=1 ./kv -run AsInRedis -patterns 20000 -inline 20000
 	go -C quorum/bolt test -count=1 -timeout 1h -run NoWrongBit . -bolt.step 1
 	go -C verify test -count=1 -timeout 1h -run Large ./durable -large
-	go -C verify test -count=1 -timeout 1h -run 'FullTable|DeployOfAnIndex' ./table -large
+	go -C verify test -count=1 -timeout 1h -run 'FullTable|LoneMember|DeployOfAnIndex' ./table -large
 	go test -count=1 -timeout 1h ./quorum -run '^(TestTheCostOfRepairDependsOnTheDifference|TestStalenessMatchesThePaper)$' -long
 	go test -count=1 -timeout 1h ./crdt/replicate -run '^TestFirstCopyCostsTheSameForEachValue$' -values 200000
 	go -C verify test -count=1 -timeout 1h ./ml -run '^TestRandomKills$' -kills 5

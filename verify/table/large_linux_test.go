@@ -1,6 +1,7 @@
 package table_test
 
 import (
+	"context"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -22,12 +23,22 @@ import (
 
 var (
 	large      = flag.Bool("large", false, "run real processes with a full table")
-	maxMiB     = flag.Int64("large.mib", 0, "table.Config.MaxBytes in MiB; 0 is its default")
+	maxMiB     = flag.Int64("large.mib", 256, "table.Config.MaxBytes in MiB, in the test with several members")
 	valueBytes = flag.Int("large.value", 100, "the bytes of each value")
+	loneRows   = flag.Int("large.rows", 10_000_000, "the rows of the test with one member")
+	hasLimit   = flag.Bool("large.limit", false, "give each node the GOMEMLIMIT that the manual advises")
 )
 
-// promisedMemory is that of the comment of table.Config.MaxBytes.
-func promisedMemory(maxBytes int64) int64 { return 5*maxBytes + 256<<20 }
+// advisedLimit is the GOMEMLIMIT of the comment of table.Config.MaxBytes.
+func advisedLimit(maxBytes int64) int64 { return 3*maxBytes + 256<<20 }
+
+// promisedMemory is that of the same comment. With a limit, it is the memory of the container in docs/sizing.md.
+func promisedMemory(maxBytes int64) int64 {
+	if *hasLimit {
+		return advisedLimit(maxBytes) * 5 / 4
+	}
+	return 5*maxBytes + 256<<20
+}
 
 // A process is a largeNode. Its sockets outlast it.
 type process struct {
@@ -35,6 +46,8 @@ type process struct {
 	t              *testing.T
 	peers, control *net.TCPListener
 	cmd            *exec.Cmd
+	running        context.Context // it ends with the process, whose sockets would still take requests
+	killed         []report        // the last one of each earlier process
 }
 
 func newProcess(t *testing.T, name string) *process {
@@ -54,6 +67,9 @@ func (p *process) start(voters ...string) {
 	require.NoError(p.t, err)
 	cmd := exec.Command(os.Args[0])
 	cmd.Env, cmd.Stderr = append(os.Environ(), nodeVariable+"="+string(text)), p.t.Output()
+	if *hasLimit {
+		cmd.Env = append(cmd.Env, fmt.Sprint("GOMEMLIMIT=", advisedLimit(p.MaxBytes)))
+	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL} // a paused node does not notice the end of its input
 	for _, l := range []*net.TCPListener{p.peers, p.control} {
 		file, err := l.File()
@@ -64,13 +80,33 @@ func (p *process) start(voters ...string) {
 	_, err = cmd.StdinPipe()
 	require.NoError(p.t, err)
 	require.NoError(p.t, cmd.Start())
+	running, end := context.WithCancelCause(context.Background())
+	go func() { end(fmt.Errorf("the process has ended: %w", cmd.Wait())) }()
 	p.cmd = cmd
-	p.t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	p.running = running
+	p.t.Cleanup(p.kill)
+}
+
+func (p *process) kill() {
+	_ = p.cmd.Process.Kill() // it may have ended
+	<-p.running.Done()
+}
+
+// killAndRestart returns when the node is ready.
+func (p *process) killAndRestart() {
+	p.killed = append(p.killed, p.do("/"))
+	p.kill()
+	p.start(p.Voters...)
+	p.do("/ready")
 }
 
 func (p *process) ask(path string) (r report, err error) {
 	client := http.Client{Timeout: 30 * time.Minute, Transport: &http.Transport{DisableKeepAlives: true}}
-	response, err := client.Get("http://" + p.control.Addr().String() + path)
+	request, err := http.NewRequestWithContext(p.running, http.MethodGet, "http://"+p.control.Addr().String()+path, nil)
+	if err != nil {
+		return r, err
+	}
+	response, err := client.Do(request)
 	if err != nil {
 		return r, err
 	}
@@ -118,10 +154,73 @@ func snapshotAll(t *testing.T, all []*process) {
 	}
 }
 
-// Each node holds a lease and writes. No step may cause an election, a lost lease or a failed write, or take more memory
-// than promised. A busy machine causes elections by itself, so run this on a quiet one:
+// requireNoLostWrite stops the writers. All nodes must then have the same rows, and each acknowledged write once.
+func requireNoLostWrite(t *testing.T, all []*process) (audited report) {
+	var running, killed []report
+	for _, p := range all {
+		running = append(running, p.do("/hold"))
+		killed = append(killed, p.killed...)
+	}
+	audited = all[0].do("/audit")
+	for _, p := range all[1:] {
+		r := p.do("/audit")
+		require.Equal(t, audited.Checksum, r.Checksum, "the rows of %s", p.Name)
+		require.Equal(t, audited.Counted, r.Counted, "the counters of %s", p.Name)
+	}
+	for _, r := range slices.Concat(running, killed) {
+		require.GreaterOrEqual(t, audited.Counted[r.Writers], r.Writes-r.FailedWrites, "the writes of %s", r.Writers)
+	}
+	for _, r := range running { // a killed process may have written after its last report
+		require.LessOrEqual(t, audited.Counted[r.Writers], r.Writes, "the writes of %s", r.Writers)
+	}
+	t.Logf("STEP no write is lost: %v", audited.Counted)
+	return audited
+}
+
+// One member with a MaxBytes of 3 GiB holds 10 million rows, also after kills. It keeps its lease, no write fails, and it
+// takes no more memory than promised. With fewer rows, MaxBytes is lower in proportion.
 //
-//	go -C verify test ./table -run FullTable -large -v -timeout 1h
+//	go -C verify test ./table -run LoneMember -large -v -timeout 1h
+func TestLoneMemberWithMillionsOfRows(t *testing.T) {
+	if !*large {
+		t.Skip("needs -large")
+	}
+	p := newProcess(t, "a")
+	p.Rows = *loneRows
+	p.MaxBytes = int64(p.Rows) * (3 << 30) / 10_000_000
+	p.start("a")
+	p.do("/ready")
+	step := func(name string, f func()) {
+		began := time.Now()
+		f()
+		took, r, peak := time.Since(began), p.do("/ready"), p.peakMemory()
+		assert.Equal(t, p.Rows, r.Stats.Rows["rows"], "%s: the rows", name)
+		assert.False(t, r.HasLostLease, "%s: the lease is lost", name)
+		assert.Zero(t, r.FailedWrites, "%s: the failed writes", name)
+		assert.LessOrEqual(t, peak, promisedMemory(p.MaxBytes), "%s: the memory", name)
+		logStep(t, name, took, peak, r.SlowestWrite)
+	}
+	step("fill", func() { p.do("/fill") })
+	step("begin to write", p.work)
+	step("snapshot", func() { p.do("/snapshot") })
+	step("kill and restart", p.killAndRestart)
+	step("write again", p.work)
+	step("replace each row", func() { p.do("/fill") })
+	var before report
+	step("read all rows", func() { before = requireNoLostWrite(t, []*process{p}) })
+	step("kill and restart", p.killAndRestart)
+	step("read all rows", func() { require.Equal(t, before.Checksum, requireNoLostWrite(t, []*process{p}).Checksum) })
+}
+
+func logStep(t *testing.T, name string, took time.Duration, peak int64, slowest time.Duration) {
+	t.Helper()
+	t.Logf("STEP %-28s %6.1f s; so far %5d MiB at the peak, and %5.2f s for the slowest write", name, took.Seconds(), peak>>20, slowest.Seconds())
+}
+
+// Each node holds a lease and writes. No step may cause an election, a lost lease, or a failed or lost write, or take more
+// memory than promised. A busy machine causes elections by itself, so run this on a quiet one, with room for four nodes:
+//
+//	go -C verify test ./table -run FullTable -large -large.mib 1024 -v -timeout 1h
 func TestFullTableDisturbsNoNode(t *testing.T) {
 	if !*large {
 		t.Skip("needs -large")
@@ -156,7 +255,7 @@ func TestFullTableDisturbsNoNode(t *testing.T) {
 			}
 		}
 		assert.LessOrEqual(t, peak, promisedMemory(before.Stats.MaxBytes), "%s: the memory", name)
-		t.Logf("STEP %-28s %6.1f s; so far %5d MiB at the peak, and %5.2f s for the slowest write", name, took.Seconds(), peak>>20, slowest.Seconds())
+		logStep(t, name, took, peak, slowest)
 	}
 	step("fill", func(p *process, _ []*process) {
 		s := p.do("/fill").Stats
@@ -170,10 +269,7 @@ func TestFullTableDisturbsNoNode(t *testing.T) {
 	})
 	step("snapshots on all nodes", func(*process, []*process) { snapshotAll(t, all) })
 	step("kill and restart a follower", func(p *process, _ []*process) {
-		require.NoError(t, p.cmd.Process.Kill())
-		_ = p.cmd.Wait()
-		p.start()
-		p.do("/ready")
+		p.killAndRestart()
 		p.work()
 	})
 	step("add a member", func(p *process, _ []*process) {
@@ -195,4 +291,5 @@ func TestFullTableDisturbsNoNode(t *testing.T) {
 		t.Logf("STEP the follower has caught up in %.1f s", time.Since(began).Seconds())
 	})
 	paused.await(func(r report) bool { return r.Loads > loads })
+	step("read all rows", func(*process, []*process) { requireNoLostWrite(t, all) })
 }

@@ -1,15 +1,19 @@
 package table_test
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"log"
 	"math/rand/v2"
 	"net"
 	"net/http"
 	"os"
+	"path"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -18,7 +22,10 @@ import (
 	"github.com/parley-go/parley/server"
 )
 
-const nodeVariable = "TABLE_TEST_NODE"
+const (
+	nodeVariable   = "TABLE_TEST_NODE"
+	writersOfANode = 8
+)
 
 // TestMain runs a node instead of the tests if nodeVariable has its settings.
 func TestMain(m *testing.M) {
@@ -41,6 +48,7 @@ type settings struct {
 	Voters, Seeds []string
 	MaxBytes      int64
 	ValueBytes    int
+	Rows          int // 0 fills 98% of MaxBytes
 }
 
 // A report is what a node has seen since its start.
@@ -51,6 +59,11 @@ type report struct {
 	HasLease, HasLostLease      bool
 	Writes, FailedWrites, Loads int // Loads counts the States after the first, each of which shows a loaded snapshot
 	SlowestWrite                time.Duration
+	Writers                     string // the prefix of the counters of this process
+
+	// Only the answer to /audit has these.
+	Checksum uint32         // of all rows, with their revisions
+	Counted  map[string]int // the writes that the table has from each Writers
 }
 
 // A largeNode is a server with default settings. The test drives it over HTTP.
@@ -59,6 +72,9 @@ type largeNode struct {
 	server *server.Server
 	db     *table.DB
 	rows   table.Table[[]byte]
+
+	counters table.Table[int] // each writer counts its writes there, in the same transaction
+	writing  sync.RWMutex     // each write has a read lock, so the lock holds the writers
 
 	mu     sync.Mutex
 	report report
@@ -71,6 +87,8 @@ func runNode(s settings) {
 	exitOn(errors.Join(errPeers, errControl))
 	n := &largeNode{settings: s, db: table.New(table.Config{MaxBytes: s.MaxBytes})}
 	n.rows = table.Of[[]byte](n.db, "rows")
+	n.counters = table.Of[int](n.db, "counters")
+	n.report.Writers = fmt.Sprint(s.Name, "-", time.Now().UnixNano())
 	config := server.Config{Cluster: "large", Name: s.Name, Dir: s.Dir, Voters: s.Voters, Seeds: s.Seeds, Listener: peers, Plaintext: true}
 	config.Raft.StateMachine = n.db.StateMachine()
 	var err error
@@ -96,9 +114,13 @@ func (n *largeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "/work":
 		go n.holdLease()
 		go n.countLoads()
-		for range 8 {
-			go n.write()
+		for i := range writersOfANode {
+			go n.write(fmt.Sprint(n.report.Writers, "/", i))
 		}
+	case "/hold":
+		n.writing.Lock() // for ever
+	case "/audit":
+		err = n.audit(ctx)
 	case "/snapshot":
 		err = n.server.Node.Snapshot(ctx)
 	case "/add":
@@ -123,8 +145,10 @@ func (n *largeNode) note(change func(*report)) {
 
 func keyOf(i int) string { return fmt.Sprintf("key/%012d", i) }
 
-// rowCount fills 98% of MaxBytes.
 func (n *largeNode) rowCount() int {
+	if n.Rows > 0 {
+		return n.Rows
+	}
 	return int(n.db.Stats().MaxBytes * 98 / 100 / int64(128+len("\x04rows")+len(keyOf(0))+n.ValueBytes))
 }
 
@@ -144,20 +168,58 @@ func (n *largeNode) fill(ctx context.Context) error {
 }
 
 // write replaces up to 50 random rows a second.
-func (n *largeNode) write() {
-	value, count := make([]byte, n.ValueBytes), n.rowCount()
+func (n *largeNode) write(counter string) {
+	count := n.rowCount()
 	for range time.Tick(20 * time.Millisecond) {
-		ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+		n.writing.RLock()
 		began := time.Now()
-		err := n.rows.Put(ctx, keyOf(rand.IntN(count)), value)
-		cancel()
+		err := n.putAndCount(keyOf(rand.IntN(count)), counter)
 		n.note(func(r *report) {
-			if r.Writes++; err != nil {
+			r.Writes++
+			if err != nil {
+				log.Printf("a write on %s has failed: %v", n.Name, err)
 				r.FailedWrites++
 			}
 			r.SlowestWrite = max(r.SlowestWrite, time.Since(began))
 		})
+		n.writing.RUnlock()
 	}
+}
+
+func (n *largeNode) putAndCount(key, counter string) error {
+	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
+	defer cancel()
+	value := bytes.Repeat([]byte{byte(rand.IntN(256))}, n.ValueBytes)
+	return n.db.Atomically(ctx, func(tx *table.Tx) error {
+		_, err := n.counters.In(tx).Update(counter, func(count *int, _ bool) error {
+			*count++
+			return nil
+		})
+		return errors.Join(err, n.rows.In(tx).Put(key, value))
+	})
+}
+
+// audit reads all rows and counters of this node.
+func (n *largeNode) audit(ctx context.Context) error {
+	checksum := crc32.NewIEEE()
+	for row, err := range n.rows.Scan(ctx, "", "") {
+		if err != nil {
+			return err
+		}
+		_, _ = checksum.Write(slices.Concat([]byte(row.Key), []byte(row.Revision), row.Value)) // a hash never fails
+	}
+	counted := map[string]int{}
+	for row, err := range n.counters.Scan(ctx, "", "") {
+		if err != nil {
+			return err
+		}
+		counted[path.Dir(row.Key)] += row.Value
+	}
+	n.note(func(r *report) {
+		r.Checksum = checksum.Sum32()
+		r.Counted = counted
+	})
+	return nil
 }
 
 func (n *largeNode) holdLease() {
