@@ -41,6 +41,7 @@ search_seeds() {
 	SIM_SEEDS=${SIM_SEEDS:-500} go test -count=1 -timeout 5h ./... || status=1
 	SIM_SEED=$((SIM_SEED + ${SIM_SEEDS:-500})) SIM_SEEDS=1500 with_more_memory go test -count=1 -timeout 3h ./server/servertest -run '^TestServiceKeepsTheRules$' || status=1
 	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./service -run '^TestStockSurvivesFaults$' || status=1
+	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./hosting -run '^TestHostingSurvivesFaults$' || status=1
 	SIM_SEEDS=100 go -C examples test -count=1 -timeout 1h ./kv -run '^TestSimulatedKeysExpireOnTime$' || status=1
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./regions -all || status=1
 	SIM_SEEDS=2000 go -C verify test -count=1 -timeout 2h ./overload || status=1

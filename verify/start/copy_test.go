@@ -25,6 +25,8 @@ func TestProgramOfTheReadmeRuns(t *testing.T) {
 	require.Contains(t, output, "3 hello <nil>")
 }
 
+func TestCopyOfHostingBuilds(t *testing.T) { buildCopy(t, "../../examples/hosting", "hosting") }
+
 func TestCopyOfTheServiceBuilds(t *testing.T) { buildCopy(t, "../../examples/service", "shop") }
 
 func TestCopyOfTheGatewayBuilds(t *testing.T) { buildCopy(t, "../../examples/gateway", "gateway") }
@@ -37,7 +39,7 @@ func buildCopy(t *testing.T, example, program string) {
 	firstStep, _, _ := strings.Cut(steps, "\n2. ")
 
 	dir := folderBesideClone(t)
-	for _, name := range fileName.FindAllStringSubmatch(firstStep, -1) {
+	for _, name := range regexp.MustCompile("`(\\w+\\.(?:go|html))`").FindAllStringSubmatch(firstStep, -1) {
 		code, err := os.ReadFile(filepath.Join(example, name[1]))
 		require.NoError(t, err)
 		code = regexp.MustCompile(`(?m)^\trunDemoIfAsked\(\).*\n`).ReplaceAll(code, nil)
