@@ -34,14 +34,31 @@ func TestDefaultWindowServesSteadyTrafficOnAFollower(t *testing.T) {
 	})
 }
 
-// Apply does 200 commands a second, so each call waits 1.5 s if the calls are served in order.
+// Apply does 200 commands a second, so each call waits 1.5 s if the calls are served in order and Apply never
+// rests. It rests for two round trips after a batch that has the whole window, and the order of goroutines decides
+// how often that is. If it is after each batch, the last call waits 2.6 s.
 func TestCallersOfAFullWindowAreServedInOrder(t *testing.T) {
 	simulateWindow(t, 1, 0, func(t *testing.T, s *windowSite) {
 		s.slowApply(5*time.Millisecond, s.voters...)
-		burst := s.begin(load{node: "b", calls: 300, timeout: 2 * time.Second})
-		requireSuccess(t, s.begin(load{node: "b", calls: 2, steps: 400, timeout: 2 * time.Second})())
-		requireSuccess(t, burst())
+		burst := s.begin(load{node: "b", calls: 300, timeout: 3 * time.Second})
+		time.Sleep(time.Millisecond)
+		steady := s.begin(load{node: "b", calls: 2, steps: 400, timeout: 3 * time.Second})
+		outcomes := slices.Concat(burst(), steady())
+		requireSuccess(t, outcomes)
+		require.Less(t, longestOvertaking(outcomes), time.Second, "only commands in flight overtake each other")
 	})
+}
+
+// longestOvertaking returns how long a call has ended before one that began earlier, at most.
+func longestOvertaking(outcomes []outcome) (longest time.Duration) {
+	for _, earlier := range outcomes {
+		for _, later := range outcomes {
+			if earlier.began.Before(later.began) {
+				longest = max(longest, earlier.ended().Sub(later.ended()))
+			}
+		}
+	}
+	return longest
 }
 
 func TestDefaultWindowKeepsServingInAnOverload(t *testing.T) {

@@ -107,9 +107,12 @@ func simulateWindow(t *testing.T, seed uint64, maxInFlight int, f func(t *testin
 // An outcome is that of one call of Propose.
 type outcome struct {
 	number uint64
+	began  time.Time
 	took   time.Duration
 	err    error
 }
+
+func (o outcome) ended() time.Time { return o.began.Add(o.took) }
 
 // A load is a number of calls on one node. They begin in steps, which are 10 ms apart.
 type load struct {
@@ -174,7 +177,7 @@ func (s *windowSite) propose(node *server.Server, l load) outcome {
 	if err == nil {
 		assert.Equal(s.T(), command[:8], result)
 	}
-	return outcome{number, time.Since(began), err}
+	return outcome{number, began, time.Since(began), err}
 }
 
 // evictSessions opens so many sessions on a node that all earlier ones expire.
