@@ -70,7 +70,8 @@ type tablePair struct {
 func (p tablePair) compare(q tableRequest) tableAnswer {
 	ours, theirs := p.sides[0](p.t, q), p.sides[1](p.t, q)
 	for i, c := range q.Commands {
-		require.Equal(p.t, string(theirs.Results[i]), string(ours.Results[i]), "the result of command %d", c.Index)
+		want, got := theirs.Results[i], ours.Results[i]
+		require.True(p.t, bytes.Equal(want, got), "command %d has the result %x in the release, and %x in the checkout", c.Index, want, got)
 	}
 	require.True(p.t, maps.Equal(theirs.Rows, ours.Rows), "the release has the rows %v, and the checkout %v", theirs.Rows, ours.Rows)
 	require.Equal(p.t, theirs.Bytes, ours.Bytes, "the bytes of the rows")
