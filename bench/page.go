@@ -25,7 +25,7 @@ A program writes these pages from the comments and the results of the benchmarks
 	BENCH_NETWORK=1 go -C bench run . -o README.md -count 3 network    # only on request, as root
 	go -C bench run . -o README.md -count 5 slow-disk    # only on request, with strace
 
-The flag -count sets the number of runs. The flag -bench selects tables, and the section keeps its other ones. A selected table is replaced as a whole, so leave out -o to measure single rows. The tables Aged and AgedGroups have commands of their own, and other runs keep them. The output of the program also has allocations and median latencies.
+The flag -count sets the number of runs. The flag -bench selects tables, and the section keeps its other ones. A selected table is replaced as a whole, so leave out -o to measure single rows. The tables Aged, AgedGroups, Size and Size10M have commands of their own, and other runs keep them. The output of the program also has allocations and median latencies.
 `
 
 const legend = `## How to read the tables

@@ -20,7 +20,7 @@ const (
 )
 
 // tablesOnRequest are skipped unless a variable of the environment asks for them.
-var tablesOnRequest = []string{"Aged", "AgedGroups"}
+var tablesOnRequest = []string{"Aged", "AgedGroups", "Size", "Size10M"}
 
 func (s section) String() string {
 	text := s.method + "\n" + s.facts + "\n"
