@@ -50,4 +50,7 @@ func (s summary) and(o summary) summary {
 	return summary{s.count + o.count, s.bytes + o.bytes, max(s.newest, o.newest), min(s.due, o.due)}
 }
 
+// covers reports whether o has no newer row than s, and none that is due sooner.
+func (s summary) covers(o summary) bool { return s.newest >= o.newest && s.due <= o.due }
+
 func (r *row) summary() summary { return summary{1, r.size(), r.revision.index, r.due} }

@@ -67,11 +67,41 @@ func (t *tree) renew(old, next *leaf, data string, shared uint64, limit int64) *
 	}
 	parts := l.appendSplit(make([]*leaf, 0, 4), limit)
 	if old != noLeaf {
-		t = t.replace(old.first, parts[0], shared)
+		t = t.exchange(old, parts[0], shared)
 		parts = parts[1:]
 	}
 	for _, part := range parts {
 		t = t.replace(part.first, part, shared)
+	}
+	return t
+}
+
+// exchange puts l in the place of old, which the tree has.
+func (t *tree) exchange(old, l *leaf, shared uint64) *tree {
+	if l.covers(old.summary) {
+		return t.adjust(old, l, shared)
+	}
+	return t.replace(old.first, l, shared)
+}
+
+// adjust is exchange for a leaf that covers the old one. The new sums then follow from the old ones, so it loads
+// no node beside the path.
+func (t *tree) adjust(old, l *leaf, shared uint64) *tree {
+	if t.newest <= shared {
+		own := *t
+		t = &own
+	}
+	t.summary = t.and(l.summary)
+	t.count -= old.count
+	t.bytes -= old.bytes
+	switch {
+	case t.leaf == old:
+		t.leaf = l
+		t.first = l.first
+	case old.first < t.first:
+		t.left = t.left.adjust(old, l, shared)
+	default:
+		t.right = t.right.adjust(old, l, shared)
 	}
 	return t
 }
