@@ -38,30 +38,42 @@ func TestReadmeAndGettingStarted(t *testing.T) {
 	first := scriptOf(t, readme, files)
 	require.Regexp(t, "^The new cluster starts.*\n1\n2\n$", runNodes(t, dir, first))
 
-	t.Run("the count does not begin again without the volumes", func(t *testing.T) {
-		t.Parallel() // its request waits for a timeout
-		start := regexp.MustCompile(`(?ms)^for i in .*?^done\n`).FindString(first)
-		const awaitCause = "until curl -s 127.0.0.1:8081/readyz | grep -q 'mount its volumes.*-init-cluster'; do sleep 0.2; done\n"
-		const like = "curl -s -X POST 127.0.0.1:8081/home; kill %1 %2 %3\n"
-		empty := t.TempDir()
-		require.NoError(t, os.Symlink(filepath.Join(dir, "likes"), filepath.Join(empty, "likes")))
-		onOtherPorts := strings.ReplaceAll(start+awaitCause+like, ".1:", ".1:1")
-		require.NotRegexp(t, `^\d`, runNodes(t, empty, onOtherPorts))
+	nodes, tests, _ := strings.Cut(tutorial, "## Test it under faults")
+	nodesScript := scriptOf(t, nodes, files)
+
+	t.Run("the nodes of the tutorial", func(t *testing.T) {
+		t.Parallel() // they mostly wait
+		runNodes(t, dir, nodesScript)
 	})
 
-	t.Run("the tutorial", func(t *testing.T) {
+	module := folderBesideClone(t)
+	output, err := shell(t, dir, "cp go.mod go.sum likes '"+module+"'")
+	require.NoError(t, err, output)
+
+	t.Run("the tests of the tutorial", func(t *testing.T) {
 		t.Parallel()
-		output := runNodes(t, dir, scriptOf(t, tutorial, files))
-		require.Regexp(t, `\nPASS\nok .*\nPASS\nok .*\n$`, output, "tests that pass print no log")
+		for name, code := range files {
+			require.NoError(t, os.WriteFile(filepath.Join(module, name), []byte(code), 0o600))
+		}
+		require.Regexp(t, `^PASS\nok .*\n$`, runNodes(t, module, scriptOf(t, tests, files)), "tests that pass print no log")
 
 		const right, wrong = "votes.Get", "votes.Local().Get"
-		require.Contains(t, tutorial, "replace `"+right+"` with `"+wrong+"`")
+		require.Contains(t, tests, "replace `"+right+"` with `"+wrong+"`")
 		mistake := strings.Replace(files["like_test.go"], right, wrong, 1)
-		require.NoError(t, os.WriteFile(filepath.Join(dir, "like_test.go"), []byte(mistake), 0o600))
-		output, err := shell(t, dir, "go test -run Faults")
+		require.NoError(t, os.WriteFile(filepath.Join(module, "like_test.go"), []byte(mistake), 0o600))
+		output, err := shell(t, module, "go test -ldflags=-w -run Faults")
 		require.Error(t, err, output)
 		require.Contains(t, output, "which was acknowledged before")
 		require.Contains(t, output, "SIM_SEED=")
+	})
+
+	t.Run("the count does not begin again without the volumes", func(t *testing.T) {
+		t.Parallel()
+		start := regexp.MustCompile(`(?ms)^for i in .*?^done\n`).FindString(first)
+		const awaitCause = "until curl -s 127.0.0.1:8081/readyz | grep -q 'mount its volumes.*-init-cluster'; do sleep 0.2; done\n"
+		const like = "curl -s -X POST 127.0.0.1:8081/home; kill %1 %2 %3\n"
+		onOtherPorts := strings.ReplaceAll(start+awaitCause+like, ".1:", ".1:1")
+		require.NotRegexp(t, `^\d`, runNodes(t, module, onOtherPorts))
 	})
 }
 
@@ -103,7 +115,9 @@ func runNodes(t *testing.T, dir, script string) string {
 	cmd := exec.CommandContext(ctx, "bash", "-ec", strings.ReplaceAll(script, "127.0.0.1", host)+"wait")
 	var stdout, stderr strings.Builder
 	cmd.Dir, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = dir, &stdout, &stderr, time.Second
-	cmd.Env, cmd.SysProcAttr = append(os.Environ(), "no_proxy="+host), &syscall.SysProcAttr{Setpgid: true}
+	linkQuickly := "GOFLAGS=" + os.Getenv("GOFLAGS") + " -ldflags=-w"
+	cmd.Env = append(os.Environ(), "no_proxy="+host, linkQuickly)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	require.NoError(t, cmd.Start())
 	if err := cmd.Wait(); err != nil {
 		_ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) // the nodes that the script has left
