@@ -29,7 +29,7 @@ type loneMember struct {
 	close      func() error
 }
 
-// prepare starts and fills the member for the first call that is measured.
+// prepare starts and fills the member, unless an earlier row of the benchmark has.
 func (m *loneMember) prepare(b *testing.B) {
 	if m.db == nil {
 		m.start(b, false)
@@ -51,7 +51,8 @@ func (m *loneMember) start(b *testing.B, isIndexed bool) {
 	require.NoError(b, err)
 	node, err := raft.Start(raft.Config{
 		Transport: transport, Storage: log, StateMachine: m.db.StateMachine(), Voters: []string{"a"},
-		Logger: slog.New(slog.DiscardHandler),
+		Logger:    slog.New(slog.DiscardHandler),
+		Heartbeat: 20 * time.Millisecond, Election: 100 * time.Millisecond, // each start waits for an election
 	})
 	require.NoError(b, err)
 	m.close = func() error { return errors.Join(node.Close(), log.Close(), transport.Close()) }

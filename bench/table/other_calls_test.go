@@ -12,7 +12,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -40,7 +42,9 @@ func BenchmarkOtherCalls(b *testing.B) {
 		m := &loneMember{dir: b.TempDir(), rows: rows}
 		run := func(call string, measure func(*testing.B)) {
 			b.Run(fmt.Sprintf("call=%s/rows=%d/impl=parley", call, rows), func(b *testing.B) {
-				m.prepare(b)
+				if !strings.HasPrefix(call, "load") {
+					m.prepare(b)
+				}
 				runtime.GC() // of earlier calls
 				measure(b)
 			})
@@ -69,16 +73,26 @@ func (m *loneMember) reportPerRow(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed())/float64(b.N)/float64(m.rows), "ns/op")
 }
 
-func (m *loneMember) timeLoad(b *testing.B) {
+// timeAfter reports the time of work for each row. The preparation counts only toward -benchtime, so that short work
+// does not lead to hundreds of restarts.
+func (m *loneMember) timeAfter(b *testing.B, prepare func(), work func(*testing.B)) {
+	var took time.Duration
 	for b.Loop() {
-		b.StopTimer()
+		prepare()
+		began := time.Now()
+		work(b)
+		took += time.Since(began)
+	}
+	b.ReportMetric(float64(took)/float64(b.N)/float64(m.rows), "ns/op")
+}
+
+func (m *loneMember) timeLoad(b *testing.B) {
+	empty := func() {
 		m.stop(b)
 		require.NoError(b, os.RemoveAll(m.dir))
 		m.start(b, false)
-		b.StartTimer()
-		m.load(b)
 	}
-	m.reportPerRow(b)
+	m.timeAfter(b, empty, m.load)
 }
 
 func countRows(b *testing.B, rows iter.Seq2[table.Row[order], error], limit int) (count int) {
@@ -226,13 +240,10 @@ func (m *loneMember) timeCountOfIndex(b *testing.B) {
 }
 
 func (m *loneMember) timeIndexChange(b *testing.B, wanted bool) {
-	for b.Loop() {
-		b.StopTimer()
+	deploy := func() {
 		m.ensureIndex(b, !wanted)
 		m.stop(b)
 		m.start(b, wanted)
-		b.StartTimer()
-		m.awaitIndex(b)
 	}
-	m.reportPerRow(b)
+	m.timeAfter(b, deploy, m.awaitIndex)
 }
