@@ -27,6 +27,8 @@ var headlines = []headline{
 	{"pubsub: consume in process, one handler, sync delayed", "NATS JetStream, with each result confirmed", "pubsub", "ConsumeWithSyncDelay", "messages=50000, handlers=1, via=memory | messages/s"},
 	{"breaker without a window: a success, one goroutine", "gobreaker, failsafe-go", "breaker", "ClosedSuccess", "condition=consecutive, goroutines=1 | time"},
 	{"ratelimit: Allow, one goroutine", "five libraries", "ratelimit", "Allowed", "goroutines=1 | time"},
+	{"ratelimit: successes at 1.1 times the limit, defaults", "x/time/rate, failsafe-go", "overload", "RateLimit", "load=1.1, settings=default | %-of-capacity"},
+	{"ratelimit: p99 latency at 1.1 times the limit, all tuned", "x/time/rate, failsafe-go", "overload", "RateLimit", "load=1.1, settings=tuned | p99"},
 	{"retry: a call that succeeds", "four libraries, with a context for each call", "retry", "Succeeds", "goroutines=1 | time"},
 	{"lb: the default policy, with the outcome of the call", "kratos", "lb", "Default", "backends=10 | time"},
 
@@ -37,7 +39,6 @@ var headlines = []headline{
 	{"transport/tcp: the first large call, 70 ms apart", "gRPC", "network", "Calls", "rtt=70ms | first-large-call"},
 	{"server: peak memory, commands of 1 KiB", "hashicorp/raft, etcd", "memory", "Peak", "command=1KiB | running-MiB"},
 	{"server: peak memory, commands of 16 KiB", "hashicorp/raft, etcd", "memory", "Peak", "command=16KiB | running-MiB"},
-	{"ratelimit: p99 latency at twice the limit", "libraries whose wait is tuned", "overload", "RateLimit", "load=2 | p99"},
 }
 
 // A headlineLead is one lead of a row. Its setting is as column.setting returns it.
