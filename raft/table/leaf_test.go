@@ -98,6 +98,16 @@ func TestWriteCopiesNoLargeNeighbour(t *testing.T) {
 	require.Same(t, large, m.leaves()[1])
 }
 
+func TestDescendingKeysBehindALargeRowArePacked(t *testing.T) {
+	m := packedMachine()
+	m.apply(t, command{writes: []row{{key: prefixOf("t"), value: strings.Repeat("v", leafBytes), due: never}}})
+	for _, r := range slices.Backward(numberedRows(800)) {
+		m.apply(t, command{writes: []row{r}})
+	}
+	require.NoError(t, m.db.view.Load().rows.audit())
+	require.LessOrEqual(t, len(m.leaves()), 1+800/8)
+}
+
 // Each copy of a leaf allocates at least twice, so one for each row would exceed the limit.
 func TestNeighboursCopyTheirLeafOnce(t *testing.T) {
 	const count = 1600
@@ -182,6 +192,21 @@ func TestRestorePacksItsLeaves(t *testing.T) {
 	require.Len(t, restoredMachine(t, snapshotOf(t, leader)).leaves(), 10)
 }
 
+func TestRestoreJoinsTheLeavesThatHaveShrunk(t *testing.T) {
+	leader, follower := newMachine(), packedMachine()
+	rows := numberedRows(640)
+	follower.apply(t, command{writes: rows})
+	var kept []row
+	for group := range slices.Chunk(rows, 4) {
+		kept = append(kept, group[0])
+	}
+	leader.apply(t, command{writes: kept})
+	require.NoError(t, follower.Restore(bytes.NewReader(snapshotOf(t, leader))))
+	require.Equal(t, snapshotOf(t, leader), snapshotOf(t, follower))
+	require.NoError(t, follower.db.view.Load().rows.audit())
+	require.LessOrEqual(t, len(follower.leaves()), len(kept)/12)
+}
+
 // A part of a leaf keeps all of it alive, long after a write has replaced it.
 func TestNothingKeepsAPartOfALeaf(t *testing.T) {
 	m := packedMachine()
@@ -206,6 +231,15 @@ func TestNothingKeepsAPartOfALeaf(t *testing.T) {
 
 	turn := m.db.await(t.Context(), only(stored.key))
 	require.False(t, isPartOf(leaves, turn.span.from), "the span of a turn")
+
+	var tx Tx
+	require.NoError(t, tx.giveFound(stored))
+	for key := range tx.keys {
+		require.False(t, isPartOf(leaves, key), "a key that a transaction was given")
+	}
+	for read := range tx.reads {
+		require.False(t, isPartOf(leaves, read.from), "a read of a transaction")
+	}
 
 	applyNext(t, m, command{before: 1, now: 2, seen: 1})
 	expired := m.db.view.Load().commits[2].changes[0]

@@ -5,6 +5,7 @@ package table
 type packer struct {
 	old    *tree
 	leaves []*leaf
+	copied *leaf // the last of them, unless that is an old one
 
 	// These describe the leaf that has begun.
 	data       []byte
@@ -30,11 +31,23 @@ func (p *packer) endLeaf() {
 	if p.bytes == 0 {
 		return
 	}
-	l := p.same
-	if l == nil || l.data != string(p.data) {
-		l = newLeaf(string(p.data))
+	if l := p.same; l == nil || l.data != string(p.data) {
+		p.addCopy()
+	} else {
+		p.leaves = append(p.leaves, l)
+		p.copied = nil
 	}
-	p.leaves = append(p.leaves, l)
 	p.data = p.data[:0]
 	p.bytes = 0
+}
+
+// addCopy joins changed neighbours that fit into one leaf. Otherwise each snapshot could only add ends of leaves.
+func (p *packer) addCopy() {
+	var before string
+	if p.copied != nil && p.copied.bytes+p.bytes <= leafBytes {
+		before = p.copied.data
+		p.leaves = p.leaves[:len(p.leaves)-1]
+	}
+	p.copied = newLeaf(before + string(p.data))
+	p.leaves = append(p.leaves, p.copied)
 }

@@ -17,17 +17,29 @@ const allShared = math.MaxUint64
 // only once. No tree that is still needed may have a row that is newer than shared.
 func (t *tree) edit(writes []row, shared uint64, limit int64) *tree {
 	for len(writes) > 0 {
-		old, next := t.around(writes[0].key)
+		old, next := t.leafFor(&writes[0], limit)
 		n := 1
-		if old == nil || old.staysAlone(&writes[0], limit) {
-			old = noLeaf
-		} else {
+		if old != noLeaf {
 			n = countNeighbours(writes, next, limit)
 		}
 		t = t.renew(old, next, old.with(writes[:n]), shared, limit)
 		writes = writes[n:]
 	}
 	return t
+}
+
+// leafFor returns the leaf that takes a write, or noLeaf, and the leaf after that. A key between two leaves can go
+// into either, so descending keys behind a large row are packed too.
+func (t *tree) leafFor(w *row, limit int64) (l, next *leaf) {
+	l, next = t.around(w.key)
+	if l != nil && !l.staysAlone(w, limit) {
+		return l, next
+	}
+	isBetween := next != nil && l.first < w.key
+	if isBetween && !next.staysAlone(w, limit) {
+		return t.around(next.first)
+	}
+	return noLeaf, next
 }
 
 // staysAlone reports whether the leaf is one row that a write cannot join. That row may be large, so it is not copied.

@@ -2,7 +2,10 @@ package table
 
 // A transaction sees its own writes in the indexes too. It moves their entries only when a lookup needs them.
 
-import "slices"
+import (
+	"slices"
+	"strings"
+)
 
 // readIndex is read for a span of entries. The commit also depends on the definition, which a drop changes.
 func (tx *Tx) readIndex(db *DB, ix *index, s span) (*tree, error) {
@@ -43,7 +46,7 @@ func (tx *Tx) giveFound(r row) error {
 	defer tx.mu.Unlock()
 	isOwnWrite := r.revision == revision{id: tx.id}
 	if !tx.ended && !isOwnWrite {
-		s := only(r.key)
+		s := only(strings.Clone(r.key))
 		set(&tx.reads, s, tx.reads[s]+1)
 	}
 	return nil
