@@ -23,7 +23,7 @@ var plantedLeafBugs = []mutant.Bug{
 	{Test: "TestRestoreKeepsTheLeavesThatHaveNotChanged", Name: "22 a snapshot shares a leaf that has changed", File: "snapshot_packer.go", Old: "l.data != string(p.data)", New: "len(l.data) != len(p.data)"},
 	{Test: "TestRestoreKeepsTheLeavesThatHaveNotChanged", Name: "22 the leaves of a snapshot end elsewhere", File: "snapshot_packer.go", Old: "string(key) >= p.next.first", New: "false"},
 	{Test: "TestRestoreJoinsTheLeavesThatHaveShrunk", Name: "22 a snapshot joins no leaves", File: "snapshot_packer.go", Old: "if p.copied != nil &&", New: "if false &&"},
-	{Test: "TestRestoreKeepsTheLeavesThatHaveNotChanged", Name: "22 a changed leaf takes the place of a kept one", File: "snapshot_packer.go", Old: "\t\tp.copied = nil\n", New: ""},
+	{Test: "TestRestoreJoinsNoLeavesAroundAKeptOne", Name: "22 a changed leaf takes the place of a kept one", File: "snapshot_packer.go", Old: "\t\tp.copied = nil\n", New: ""},
 	{Test: "TestRestorePacksItsLeaves", Name: "22 a snapshot is one leaf", File: "snapshot_packer.go", Old: " || p.bytes+size > leafBytes", New: ""},
 	{Test: "TestDamagedSnapshotIsRefusedAndChangesNothing", Name: "22 the rows of a snapshot are not checked", File: "snapshot.go", Old: "\ts.checkRows(p.leaves)\n", New: ""},
 	{Test: "TestNothingKeepsAPartOfALeaf", Name: "23 the key of a row keeps its leaf", File: "format.go", Old: "both[len(text):]", New: "key"},

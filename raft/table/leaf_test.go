@@ -207,6 +207,23 @@ func TestRestoreJoinsTheLeavesThatHaveShrunk(t *testing.T) {
 	require.LessOrEqual(t, len(follower.leaves()), len(kept)/12)
 }
 
+func TestRestoreJoinsNoLeavesAroundAKeptOne(t *testing.T) {
+	leader, follower := newMachine(), packedMachine()
+	rows := numberedRows(48)
+	leader.apply(t, command{writes: rows})
+	require.NoError(t, follower.Restore(bytes.NewReader(snapshotOf(t, leader))))
+	middle := follower.leaves()[1] // of three, with 16 rows each
+
+	var deletions []row
+	for _, r := range slices.Concat(rows[1:16], rows[33:]) {
+		deletions = append(deletions, deletionOf(r.key))
+	}
+	leader.apply(t, command{writes: deletions})
+	require.NoError(t, follower.Restore(bytes.NewReader(snapshotOf(t, leader))))
+	require.Equal(t, snapshotOf(t, leader), snapshotOf(t, follower))
+	require.Same(t, middle, follower.leaves()[1])
+}
+
 // A part of a leaf keeps all of it alive, long after a write has replaced it.
 func TestNothingKeepsAPartOfALeaf(t *testing.T) {
 	m := packedMachine()
