@@ -14,7 +14,7 @@ import (
 
 const (
 	pollPeriod  = 200 * time.Millisecond
-	workTimeout = 30 * time.Second // for one row
+	workTimeout = 30 * time.Second // for one row; work that always takes longer holds up its tenant for good
 	retryPause  = 2 * time.Second
 )
 
@@ -24,13 +24,14 @@ type worker[V any] func(context.Context, table.Row[V]) error
 // takeTurns works through a table whose keys come from rowKey, until ctx ends. It gives a turn to each
 // tenant that has rows. The turns of different tenants run side by side, so one that hangs holds up no other.
 //
-// It does not read through Local, which can still show rows that the last holder of the lease has done.
+// It finds the tenants through Local, because each other read takes a round trip. A turn does not read through
+// Local, which can still show rows that the last holder of the lease has done.
 func takeTurns[V any](ctx context.Context, job string, queue table.Table[V], work worker[V]) error {
 	var turns sync.WaitGroup
 	defer turns.Wait() // or a turn could outlast the lease
 	var inTurn sync.Map
 	for ; ctx.Err() == nil; sleep(ctx, pollPeriod) {
-		tenants, err := tenantsIn(ctx, queue)
+		tenants, err := tenantsIn(ctx, queue.Local())
 		pauseAfter(ctx, err, job)
 		for _, tenant := range tenants {
 			_, busy := inTurn.LoadOrStore(tenant, true)
