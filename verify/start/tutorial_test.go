@@ -55,7 +55,8 @@ func TestReadmeAndGettingStarted(t *testing.T) {
 		for name, code := range files {
 			require.NoError(t, os.WriteFile(filepath.Join(module, name), []byte(code), 0o600))
 		}
-		require.Regexp(t, `^PASS\nok .*\n$`, runNodes(t, module, scriptOf(t, tests, files)), "tests that pass print no log")
+		// The test over TCP can log a connection that was still being opened at its end.
+		require.Regexp(t, `^(.* WARN tcp: .*\n)*PASS\nok .*\n$`, runNodes(t, module, scriptOf(t, tests, files)))
 
 		const right, wrong = "votes.Get", "votes.Local().Get"
 		require.Contains(t, tests, "replace `"+right+"` with `"+wrong+"`")
