@@ -14,7 +14,7 @@ import (
 )
 
 // BenchmarkSize runs one member in a process of its own, with keys of 16 bytes in a random order, and values of
-// 100. Only MaxBytes and etcd's quota are raised, so etcd is never compacted. The limit is a GOMEMLIMIT of 210 MiB. It
+// 100. Only MaxBytes and etcd's quota are raised, so etcd is never compacted. The limit is a GOMEMLIMIT of 320 MiB. It
 // runs only on request:
 //
 //	BENCH_SIZE=1 go -C bench run . -o README.md -count 3 -bench 'Size$' table
@@ -27,16 +27,16 @@ import (
 // Memory is the resident peak. For etcd it includes the mapped pages of its file, which the system can drop. Both
 // run in the same program, whose code counts too. If BENCH_RELEASE names a folder with an earlier release, that gets
 // the column "parley-release".
-func BenchmarkSize(b *testing.B) { compareSizes(b, 1_000_000, "210MiB") }
+func BenchmarkSize(b *testing.B) { compareSizes(b, 1_000_000, "320MiB") }
 
-// BenchmarkSize10M is Size with 10 million rows, and a GOMEMLIMIT of 2,200 MiB:
+// BenchmarkSize10M is Size with 10 million rows, and a GOMEMLIMIT of 2,300 MiB:
 //
 //	BENCH_SIZE=1 go -C bench run . -o README.md -count 1 -bench Size10M table
 func BenchmarkSize10M(b *testing.B) {
 	if testing.Short() {
 		b.Skip("Size runs the same code")
 	}
-	compareSizes(b, 10_000_000, "2200MiB")
+	compareSizes(b, 10_000_000, "2300MiB")
 }
 
 // A sizeColumn is a way to run internal/member.
