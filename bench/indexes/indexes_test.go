@@ -30,7 +30,8 @@
 //   - In favour of either side, a run can fall between two snapshots or two checkpoints, and one that has begun
 //     can reach into the next run of the other side.
 //
-// If the variable BENCH_GO names a toolchain, three more members are built with it, and get a column of their own:
+// If the variable BENCH_GO names a toolchain, three more members are built with it, and get a column of their own. The callers
+// of PostgreSQL keep the toolchain of the run:
 //
 //	BENCH_GO=go1.27.3 go -C bench run . -o README.md -count 3 indexes
 package indexes
