@@ -21,6 +21,8 @@ var headlines = []headline{
 	{"kv on Pebble: reads of 1M keys, 64 clients", "etcd", "quorum", "Get", "keys=1000000, clients=64 | op/s"},
 	{"raft: commands of 16 bytes on disk, with snapshots, 64 callers", "etcd/raft with encoded messages, hashicorp/raft, dragonboat", "raft", "ProposeOnDisk", "size=16, callers=64 | op/s"},
 	{"raft/table: puts of JSON values, 64 callers", "embedded etcd", "table", "Put", "values=JSON, callers=64 | op/s"},
+	{"raft/table: a row by a unique index, 64 callers", "PostgreSQL with two standbys", "indexes", "Small", "call=by-email, callers=64 | op/s"},
+	{"raft/table: updates, 64 callers", "PostgreSQL with two standbys", "indexes", "Small", "call=update, callers=64 | op/s"},
 	{"Server.Propose: 70 ms apart, 1,024 callers on a follower", "etcd", "network", "ServerPropose", "rtt=70ms, callers=1024, on=follower | commands/s"},
 	{"gossip: detect a crash, 64 simulated nodes", "memberlist", "gossip", "OneCrashes", "nodes=64, limit=120s | s"},
 	{"ring: find the owner among 100 nodes", "five libraries", "ring", "Owner", "nodes=100 | time"},
@@ -37,6 +39,7 @@ var headlines = []headline{
 	{"gossip: idle goroutines, 64 simulated nodes", "memberlist", "gossip", "Quiet", "nodes=64 | goroutines"},
 	{"gossip: idle traffic on real TCP, 250 ms apart", "memberlist", "network", "Membership", "rtt=250ms | bytes-per-second"},
 	{"transport/tcp: the first large call, 70 ms apart", "gRPC", "network", "Calls", "rtt=70ms | first-large-call"},
+	{"pubsub/kafka: processor time with empty handlers", "franz-go with a commit for each round", "kafka", "EmptyHandlers", "handler=empty | cpu-µs/record"},
 	{"server: peak memory, commands of 1 KiB", "hashicorp/raft, etcd", "memory", "Peak", "command=1KiB | running-MiB"},
 	{"server: peak memory, commands of 16 KiB", "hashicorp/raft, etcd", "memory", "Peak", "command=16KiB | running-MiB"},
 }
