@@ -118,7 +118,7 @@ func (n *largeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			go n.write(fmt.Sprint(n.report.Writers, "/", i))
 		}
 	case "/hold":
-		n.writing.Lock() // for ever
+		n.writing.Lock() // the writers stay stopped until the process ends
 	case "/audit":
 		err = n.audit(ctx)
 	case "/snapshot":
