@@ -44,6 +44,19 @@ func TestNodeIsReadyOnlyWithItsIndexes(t *testing.T) {
 	})
 }
 
+func TestNodeWithoutALeaderDoesNotCallItsIndexUnbuilt(t *testing.T) {
+	withVersions(t, 2, 2, 2, func(f *fleet) {
+		time.Sleep(20 * time.Second)
+		f.must(f.on("a").checkReady())
+		f.must(f.on("a").node.Snapshot(f.ctx))
+		f.kill("b")
+		f.kill("c")
+		a := f.deploy("a", 2)
+		time.Sleep(20 * time.Second)
+		require.ErrorContains(f.T(), a.checkReady(), "is built, but this node must first catch up")
+	})
+}
+
 func TestFirstIndexWaitsForTheUpgradeOfAllMembers(t *testing.T) {
 	const levelOfRelease19 = 5
 	withVersions(t, 1, 1, 1, func(f *fleet) {

@@ -72,10 +72,14 @@ func (db *DB) checkReady() error {
 		if db.node.Load().Status().NewGroup { // it begins only once the rollout has reached its other voters
 			return nil
 		}
-		if cause := p.causeFor(ix); cause != nil {
-			return fmt.Errorf("%w: %w", notBuiltError(ix), cause)
+		err := notBuiltError(ix)
+		if v.isReady(ix) {
+			err = fmt.Errorf("table: the %v is built, but this node must first catch up and claim it", ix)
 		}
-		return notBuiltError(ix)
+		if cause := p.causeFor(ix); cause != nil {
+			return fmt.Errorf("%w: %w", err, cause)
+		}
+		return err
 	}
 	return nil
 }
