@@ -1,5 +1,5 @@
-// Package tableleaf lets tests choose the size of the leaves in which raft/table keeps its rows. By default, only
-// a DB of many MiB has several rows in a leaf, so tests would not reach that code. No result depends on the size.
+// Package tableleaf lets tests choose the size of the leaves in which raft/table keeps its rows. By default, writes
+// join rows in a leaf only in a DB of many MiB, so tests would not reach that code. No result depends on the size.
 package tableleaf
 
 // Bytes is the size of a full leaf, as table.Config.MaxBytes counts it. With 0, it follows the size of the DB.

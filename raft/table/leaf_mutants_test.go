@@ -28,7 +28,7 @@ var plantedLeafBugs = []mutant.Bug{
 	{Test: "TestDamagedSnapshotIsRefusedAndChangesNothing", Name: "22 the rows of a snapshot are not checked", File: "snapshot.go", Old: "\ts.checkRows(p.leaves)\n", New: ""},
 	{Test: "TestNothingKeepsAPartOfALeaf", Name: "23 the key of a row keeps its leaf", File: "format.go", Old: "both[len(text):]", New: "key"},
 	{Test: "TestNothingKeepsAPartOfALeaf", Name: "23 the history keeps a leaf", File: "state.go", Old: "strings.Clone(r.key)", New: "strings.TrimSuffix(r.key, \"\")"},
-	{Test: "TestNothingKeepsAPartOfALeaf", Name: "23 a turn keeps a leaf", File: "contention.go", Old: "strings.Clone(s.from)", New: "s.from"},
+	{Test: "TestNothingKeepsAPartOfALeaf", Name: "23 a reverse scan keeps a leaf", File: "range.go", Old: "strings.Clone(found.key)", New: "strings.TrimSuffix(found.key, \"\")"},
 	{Test: "TestNothingKeepsAPartOfALeaf", Name: "23 the name of a member keeps a leaf", File: "index_upkeep.go", Old: "strings.Clone(r.key[len(claimPrefix):])", New: "r.key[len(claimPrefix):]"},
 	{Test: "TestNothingKeepsAPartOfALeaf", Name: "23 half of a split leaf keeps all of it", File: "leaf.go", Old: "strings.Clone(second)", New: "second"},
 }

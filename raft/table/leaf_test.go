@@ -246,11 +246,13 @@ func TestNothingKeepsAPartOfALeaf(t *testing.T) {
 	}
 	require.False(t, isPartOf(leaves, stats.Indexes[0].ClaimedBy[0]), "the name of a member")
 
-	turn := m.db.await(t.Context(), only(stored.key))
-	require.False(t, isPartOf(leaves, turn.span.from), "the span of a turn")
-
-	var tx Tx
+	tx := Tx{db: m.db, rows: m.db.view.Load().rows}
 	require.NoError(t, tx.giveFound(stored))
+	for _, err := range Keys(Of[[]byte](m.db, "t"), "").Reverse().In(&tx).Scan("") {
+		require.NoError(t, err)
+		break
+	}
+	require.Len(t, tx.keys, 2, "the scan has had the last row")
 	for key := range tx.keys {
 		require.False(t, isPartOf(leaves, key), "a key that a transaction was given")
 	}
