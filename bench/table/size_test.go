@@ -27,7 +27,7 @@ import (
 //
 // Memory is the resident peak. For etcd it includes the mapped pages of its file, which the system can drop. Both
 // run in the same program, whose code counts too. If BENCH_RELEASE names a folder with an earlier release, that gets
-// the column "parley-release".
+// the column "parley-release". The published one is v0.19.0.
 func BenchmarkSize(b *testing.B) { compareSizes(b, 1_000_000, "320MiB") }
 
 // BenchmarkSize10M is Size with 10 million rows, and a GOMEMLIMIT of 2,300 MiB:
