@@ -188,6 +188,29 @@ func TestRewriteCanBeRepeatedBesideWriters(t *testing.T) {
 	})
 }
 
+func TestRewriteKeepsAWriteThatOvertakesIt(t *testing.T) {
+	withGroup(t, table.Config{}, func(g *group) {
+		g.must(g.ints(1).Put(g.ctx, "a", 1))
+		hasRead := make(chan struct{})
+		hasWritten := make(chan struct{})
+		go func() {
+			defer close(hasWritten)
+			<-hasRead
+			g.want(g.ints(2).Put(g.ctx, "a", 2), nil)
+		}()
+		letWrite := sync.OnceFunc(func() { close(hasRead) })
+		g.must(g.ints(1).Rewrite(g.ctx, "", func(_ *table.Tx, row *table.Row[int]) error {
+			letWrite()
+			<-hasWritten
+			row.Value *= 100
+			return nil
+		}))
+		row, err := g.ints(1).Get(g.ctx, "a")
+		g.must(err)
+		g.want(row.Value, 200)
+	})
+}
+
 // The function writes far more than its rows have. One call that returns nil commits it once for each row.
 func TestRewriteSplitsWhatIsTooLarge(t *testing.T) {
 	withGroup(t, table.Config{}, func(g *group) {
