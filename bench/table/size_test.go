@@ -15,7 +15,7 @@ import (
 
 // BenchmarkSize runs one member in a process of its own, with keys of 16 bytes in a random order, and values of
 // 100. Only MaxBytes and etcd's quota are raised, so etcd is never compacted. One column has a GOMEMLIMIT of
-// 320 MiB. That was chosen to lie below half of etcd's peak, and is far below the manual's advice, which has room for
+// 320 MiB. That is about half of etcd's peak, and far below the manual's advice, which has room for
 // larger rows and for a follower. etcd has no such limit. It runs only on request:
 //
 //	BENCH_SIZE=1 go -C bench run . -o README.md -count 3 -bench 'Size$' table
