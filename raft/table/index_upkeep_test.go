@@ -57,6 +57,31 @@ func TestNodeWithoutALeaderDoesNotCallItsIndexUnbuilt(t *testing.T) {
 	})
 }
 
+func TestWriteBeforeTheClaimDoesNotCallItsIndexUnbuilt(t *testing.T) {
+	withVersions(t, 2, 2, 1, func(f *fleet) {
+		time.Sleep(20 * time.Second)
+		mayClaim := make(chan struct{})
+		f.prepare = func(p *program) {
+			hooks := machinehooks.Of(p.db.StateMachine())
+			start := hooks.Started
+			hooks.Started = func(node machinehooks.Node) {
+				barrier := node.Barrier
+				node.Barrier = func(ctx context.Context) error {
+					<-mayClaim
+					return barrier(ctx)
+				}
+				start(node)
+			}
+		}
+		c := f.deploy("c", 2)
+		err := c.accounts.Put(f.within(20*time.Second), "1", account{Email: "x"})
+		f.fails(err, raft.ErrDropped, "is built, but this node must first catch up and claim it")
+
+		close(mayClaim)
+		f.must(c.accounts.Put(f.ctx, "1", account{Email: "x"}))
+	})
+}
+
 func TestFirstIndexWaitsForTheUpgradeOfAllMembers(t *testing.T) {
 	const levelOfRelease19 = 5
 	withVersions(t, 1, 1, 1, func(f *fleet) {

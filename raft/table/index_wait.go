@@ -58,6 +58,14 @@ func isFinal(cause error) bool {
 
 func notBuiltError(ix *index) error { return fmt.Errorf("table: the %v is not built yet", ix) }
 
+// unusableError says what this node lacks before a call can rely on an index.
+func (db *DB) unusableError(ix *index) error {
+	if db.view.Load().isReady(ix) {
+		return fmt.Errorf("table: the %v is built, but this node must first catch up and claim it", ix)
+	}
+	return notBuiltError(ix)
+}
+
 // checkReady returns an error while calls would wait for an index, or fail for want of it.
 func (db *DB) checkReady() error {
 	if db.node.Load() == nil { // it may still get declarations
@@ -72,10 +80,7 @@ func (db *DB) checkReady() error {
 		if db.node.Load().Status().NewGroup { // it begins only once the rollout has reached its other voters
 			return nil
 		}
-		err := notBuiltError(ix)
-		if v.isReady(ix) {
-			err = fmt.Errorf("table: the %v is built, but this node must first catch up and claim it", ix)
-		}
+		err := db.unusableError(ix)
 		if cause := p.causeFor(ix); cause != nil {
 			return fmt.Errorf("%w: %w", err, cause)
 		}
@@ -134,13 +139,13 @@ func (db *DB) awaitIndex(ctx context.Context, ix *index) (*view, error) {
 		}
 		cause := p.causeFor(ix)
 		if isFinal(cause) {
-			return nil, fmt.Errorf("%w: %w: %w", raft.ErrDropped, notBuiltError(ix), cause)
+			return nil, fmt.Errorf("%w: %w: %w", raft.ErrDropped, db.unusableError(ix), cause)
 		}
 		err := db.awaitProgress(ctx, p)
 		if err == nil {
 			continue
 		}
-		err = fmt.Errorf("%w: %w: %w", raft.ErrDropped, notBuiltError(ix), err)
+		err = fmt.Errorf("%w: %w: %w", raft.ErrDropped, db.unusableError(ix), err)
 		if cause == nil {
 			return nil, err
 		}
